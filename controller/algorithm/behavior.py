@@ -58,7 +58,8 @@ def stabilize_recommendation(
         if past.at_ns < cutoff_ns:
             slot = index
         elif past.replicas > stabilized:
-            stabilized, highest = past.replicas, past
+            stabilized = past.replicas
+            highest = past
     change = conditions.SCALE_DOWN_STABILIZED if stabilized != desired else conditions.READY_FOR_NEW_SCALE
     result = Stabilization(desired, stabilized, change, window_ns, highest=highest)
     return result, history.with_recommendation(Recommendation(desired, monotonic_ns), slot)
@@ -73,16 +74,19 @@ def stabilize_recommendation_with_behaviors(
     This corresponds to upstream's `stabilizeRecommendationWithBehaviors`.
     """
     up_window_ns, down_window_ns = get_windows_ns(behavior, settings)
-    up_cutoff_ns, down_cutoff_ns = monotonic_ns - up_window_ns, monotonic_ns - down_window_ns
+    up_cutoff_ns = monotonic_ns - up_window_ns
+    down_cutoff_ns = monotonic_ns - down_window_ns
     slot: int | None = None
     highest: Recommendation | None = None
     lowest: Recommendation | None = None
     up_recommendation = down_recommendation = desired
     for index, past in enumerate(history.recommendations or ()):
         if past.at_ns > up_cutoff_ns and past.replicas < up_recommendation:
-            up_recommendation, lowest = past.replicas, past
+            up_recommendation = past.replicas
+            lowest = past
         if past.at_ns > down_cutoff_ns and past.replicas > down_recommendation:
-            down_recommendation, highest = past.replicas, past
+            down_recommendation = past.replicas
+            highest = past
         if past.at_ns < up_cutoff_ns and past.at_ns < down_cutoff_ns:
             slot = index
     stabilized = min(max(replicas, up_recommendation), down_recommendation)
@@ -99,7 +103,8 @@ def get_windows_ns(behavior: Behavior, settings: Settings) -> tuple[int, int]:
 
     The default of the scale-down window comes from upstream's `maybeInitScaleDownStabilizationWindow`.
     """
-    up_s, down_s = behavior.scale_up.window_s, behavior.scale_down.window_s
+    up_s = behavior.scale_up.window_s
+    down_s = behavior.scale_down.window_s
     if down_s is None:
         down_s = settings.downscale_stabilization_ns // NANOSECONDS
     return (up_s or 0) * NANOSECONDS, down_s * NANOSECONDS
@@ -111,7 +116,8 @@ def convert_desired_replicas_with_rules(stabilized: int, replicas: int, autoscal
     This corresponds to upstream's `convertDesiredReplicasWithRules`.
     """
     rate_limit = min(max(_SCALE_UP_LIMIT_FACTOR * replicas, _SCALE_UP_LIMIT_MINIMUM), REPLICAS_MAX)
-    maximum, minimum = autoscaler.spec.replicas_max, autoscaler.replicas_min
+    maximum = autoscaler.spec.replicas_max
+    minimum = autoscaler.replicas_min
     allowed, reason = (rate_limit, "ScaleUpLimit") if maximum > rate_limit else (maximum, "TooManyReplicas")
     if stabilized < minimum:
         return Limit(stabilized, minimum, "TooFewReplicas", rate_limit)

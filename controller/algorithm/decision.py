@@ -49,7 +49,8 @@ def decide(autoscaler: Autoscaler, observation: Observation, history: History, n
 
 
 def _decide(autoscaler: Autoscaler, observation: Observation, history: History, now: Now) -> Decision:
-    scale, status = observation.scale, observation.status
+    scale = observation.scale
+    status = observation.status
     if isinstance(scale, ScaleFailure):
         return Decision(
             Path.SCALE_UNREADABLE,
@@ -92,15 +93,22 @@ def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write
         write: The result of the scale write, or None if there was no write.
         now: The time after the write.
     """
-    current, desired, history = decision.replicas, decision.desired, decision.history
-    sync_events, cause, error = decision.events, decision.cause, decision.error
-    updates, scaled_to = [], None
+    current = decision.replicas
+    desired = decision.desired
+    history = decision.history
+    sync_events = decision.events
+    cause = decision.cause
+    error = decision.error
+    updates = []
+    scaled_to = None
     if write is not None and current is not None and desired is not None:
         summary = f"New size: {desired}; reason: {decision.rescale_reason}"
         if isinstance(write, WriteFailed):
             updates = [conditions.failed_update_scale(write.message)]
             sync_events += (Event("Warning", "FailedRescale", f"{summary}; error: {write.message}"),)
-            desired, cause, error = None, "internal", f"failed to rescale: {write.message}"
+            desired = None
+            cause = "internal"
+            error = f"failed to rescale: {write.message}"
         else:
             updates = [conditions.succeeded_rescale(desired), zero.update_after_rescale(autoscaler, previous, desired)]
             sync_events += (Event("Normal", "SuccessfulRescale", summary),)
@@ -206,7 +214,8 @@ def _decide_without_metrics(decision: Decision, autoscaler: Autoscaler) -> tuple
 def _decide_from_metrics(
     decision: Decision, autoscaler: Autoscaler, scale: Scale, observation: Observation, now: Now
 ) -> tuple[Decision, list[ConditionUpdate]]:
-    settings, overlapping = autoscaler.settings, observation.overlapping
+    settings = autoscaler.settings
+    overlapping = observation.overlapping
     problem = validate_selector(scale, overlapping[:2] if settings.gates.optimized_selector_store else overlapping)
     if problem is not None:
         decision = replace(decision, path=Path.SELECTOR_REFUSED, events=(problem.event,), selector_problem=problem)
@@ -233,17 +242,21 @@ def _decide_from_metrics(
     if evaluation.replicas is None:
         return _fail(decision, evaluation.error or ""), [evaluation.change]
 
-    proposed, current, behavior = max(evaluation.replicas, 0), scale.replicas, autoscaler.spec.behavior
+    proposed = max(evaluation.replicas, 0)
+    current = scale.replicas
+    behavior = autoscaler.spec.behavior
     inputs = proposed, current, autoscaler, decision.history, now.monotonic_ns
     if behavior is None:
         stabilization, limit, history = normalize_desired_replicas(*inputs)
     else:
         stabilization, limit, history = normalize_desired_replicas_with_behaviors(*inputs, behavior)
-    desired, reason = limit.limited, _format_rescale_reason(proposed, current, evaluation.name)
+    desired = limit.limited
+    reason = _format_rescale_reason(proposed, current, evaluation.name)
     # The user raised minReplicas while the target was scaled to zero.
     lifted_to_min = current == 0 and desired < autoscaler.replicas_min
     if lifted_to_min:
-        desired, reason = autoscaler.replicas_min, reason or BELOW_MIN
+        desired = autoscaler.replicas_min
+        reason = reason or BELOW_MIN
     decision = replace(
         decision,
         path=Path.METRICS,

@@ -29,7 +29,8 @@ class SyncInputs(msgspec.Struct, frozen=True):
 
     def without_extensions(self) -> "SyncInputs":
         """Return the inputs as the built-in controller sees them, with its own recommendations."""
-        autoscaler, history = self.autoscaler.without_extensions(), self.history.without_extensions()
+        autoscaler = self.autoscaler.without_extensions()
+        history = self.history.without_extensions()
         return SyncInputs(autoscaler, self.observation, history, self.now)
 
     def needs_metrics(self) -> bool:

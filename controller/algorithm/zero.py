@@ -61,7 +61,8 @@ def _uses_condition(autoscaler: Autoscaler, status: Status) -> bool:
 
 def _should_adopt(autoscaler: Autoscaler, status: Status) -> bool:
     """Return whether the last sync wanted zero replicas or was active at zero, but did not set the condition."""
-    gates, active = autoscaler.settings.gates, status.condition(conditions.SCALING_ACTIVE)
+    gates = autoscaler.settings.gates
+    active = status.condition(conditions.SCALING_ACTIVE)
     if not (gates.infers_scale_to_zero and gates.zero_needs_condition) or active is None or has_condition(status):
         return False
     if autoscaler.replicas_min != 0 or status.replicas_desired != 0 or not autoscaler.has_object_or_external_metric():

@@ -86,7 +86,8 @@ def _parse_mapping(text: str) -> dict[str, str]:
                 name = value
             case yaml.ScalarEvent(value=value) if depth:
                 assert name is not None  # noqa: S101  # The previous case handles None.
-                queries[name], name = value, None
+                queries[name] = value
+                name = None
             case yaml.MappingEndEvent() | yaml.StreamStartEvent() | yaml.StreamEndEvent():
                 pass
             case yaml.DocumentStartEvent() | yaml.DocumentEndEvent() if not event.explicit:

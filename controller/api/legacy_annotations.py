@@ -51,7 +51,8 @@ def parse_custom_targets(text: str) -> CustomTargets:
         problem = printable(str(error), 200)
     else:
         if not targets:
-            reason, problem = "NoCustomMetricsInAnnotation", "it has no items"
+            reason = "NoCustomMetricsInAnnotation"
+            problem = "it has no items"
         elif len(targets) > _TARGETS_MAX:
             problem = f"it has more than {_TARGETS_MAX} items"
         elif not all(name and milli > 0 for name, milli in targets):

@@ -26,7 +26,8 @@ class ParseCache(Generic[P, R]):
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the cached or the computed result."""
         if (entry := self._cache.get(key := (*args, *kwargs.items()))) is None:
-            result, input_bytes = self._parse(*args, **kwargs), sum(map(sys.getsizeof, (*args, *kwargs.values())))
+            result = self._parse(*args, **kwargs)
+            input_bytes = sum(map(sys.getsizeof, (*args, *kwargs.values())))
             # Escapes can make a result many times as large as its input.
             entry = result, _ENTRY_BYTES + max(_COPIES * input_bytes, input_bytes + sys.getsizeof(repr(result)))
             with suppress(ValueError):  # The entry is larger than the cache.

@@ -109,7 +109,8 @@ class Quantity(msgspec.Struct, frozen=True, eq=False, gc=False):
 
     def approximate(self) -> float:
         """Convert to a float with the same rounding as Go's `AsApproximateFloat64`."""
-        mantissa, exponent = self.mantissa, self.exponent
+        mantissa = self.mantissa
+        exponent = self.exponent
         if mantissa == 0:
             return 0.0
         if exponent > _EXPONENT_MAX:
@@ -123,7 +124,8 @@ class Quantity(msgspec.Struct, frozen=True, eq=False, gc=False):
     def _format_decimal(self) -> str:
         mantissa, exponent = _strip_zeros(self.mantissa, self.exponent)
         shift = exponent % 3
-        mantissa, exponent = mantissa * 10**shift, exponent - shift
+        mantissa = mantissa * 10**shift
+        exponent = exponent - shift
         if self.format is Format.DECIMAL_EXPONENT:
             return f"{mantissa}e{exponent}" if exponent else str(mantissa)
         if exponent not in _DECIMAL_SUFFIXES:
@@ -169,7 +171,8 @@ def parse(text: str) -> Quantity:
     if exponent < _NANO_EXPONENT:
         if not whole and not fraction:
             raise QuantityError(f"{text!r} is not a quantity: it has no digits before its suffix")
-        number, exponent = _scale(number, exponent - _NANO_EXPONENT), _NANO_EXPONENT
+        number = _scale(number, exponent - _NANO_EXPONENT)
+        exponent = _NANO_EXPONENT
     return Quantity(number, exponent, quantity_format)
 
 
@@ -207,7 +210,8 @@ def milli(text: str) -> int:
             return min(int(text) * 1000, INT64_MAX)
         # Fast path for the forms in every PodMetrics item, such as "1234567n" and "12345Ki".
         end = -2 if text[-1:] == "i" else -1
-        digits, suffix = text[:end], text[end:]
+        digits = text[:end]
+        suffix = text[end:]
         if digits.isascii() and digits.isdigit():
             if suffix in _MILLI_DIVISORS:
                 return -(-int(digits) // _MILLI_DIVISORS[suffix])
@@ -244,12 +248,15 @@ def _parse_suffix(text: str, letters: str, digits: str) -> tuple[int, Format]:
 
 
 def _build_binary(number: int, fraction_digits: int, shift: int) -> Quantity:
-    mantissa, exponent = number << shift, -fraction_digits
+    mantissa = number << shift
+    exponent = -fraction_digits
     if exponent < _NANO_EXPONENT:
-        mantissa, exponent = _scale(mantissa, exponent - _NANO_EXPONENT), _NANO_EXPONENT
+        mantissa = _scale(mantissa, exponent - _NANO_EXPONENT)
+        exponent = _NANO_EXPONENT
     # Go clamps only binary quantities during parsing.
     if abs(mantissa) > INT64_MAX * 10**-exponent:
-        mantissa, exponent = (INT64_MAX if number > 0 else -INT64_MAX), 0
+        mantissa = INT64_MAX if number > 0 else -INT64_MAX
+        exponent = 0
     return Quantity(mantissa, exponent, Format.BINARY_SI)
 
 

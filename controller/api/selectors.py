@@ -162,7 +162,8 @@ def _check_size(requirement_count: int, value_count: int) -> None:
 
 
 def _from_object(selector: LabelSelector) -> Selector:
-    labels, expressions = selector.match_labels, selector.match_expressions
+    labels = selector.match_labels
+    expressions = selector.match_expressions
     _check_size(len(labels) + len(expressions), len(labels) + sum(len(entry.values) for entry in expressions))
     requirements = [_build_requirement(key, "=", (value,)) for key, value in labels]
     for entry in expressions:

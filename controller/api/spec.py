@@ -178,7 +178,8 @@ def get_effective_target(metric: MetricSpec) -> EffectiveTarget:
     """
     if isinstance(metric, UnknownMetric):
         return EffectiveTarget()
-    target, is_object = metric.target, isinstance(metric, ObjectMetric)
+    target = metric.target
+    is_object = isinstance(metric, ObjectMetric)
     if target.average_value_milli is not None and (not is_object or target.type == "AverageValue"):
         return EffectiveTarget("averageValue", target.average_value_milli)
     if target.average_utilization is not None and isinstance(metric, ResourceMetric | ContainerResourceMetric):
@@ -239,7 +240,8 @@ class Spec(msgspec.Struct, frozen=True, gc=False):
     @property
     def all_metrics(self) -> tuple[MetricSpec, ...]:
         """The spec's metrics, followed by the annotated metrics that only the legacy algorithm evaluates."""
-        metrics, targets = self.metrics or DEFAULT_METRICS, self.extensions.custom_targets
+        metrics = self.metrics or DEFAULT_METRICS
+        targets = self.extensions.custom_targets
         if targets is None:
             return metrics
         return metrics + tuple(
@@ -319,7 +321,8 @@ def clamp_tolerance(tolerance: float) -> float:
 
 def tolerances_for_hpa(autoscaler: Autoscaler) -> Tolerance:
     """Return the tolerances from `spec.behavior`, falling back to the controller flag."""
-    settings, behavior = autoscaler.settings, autoscaler.spec.behavior
+    settings = autoscaler.settings
+    behavior = autoscaler.spec.behavior
     down = up = settings.tolerance
     if behavior is not None and settings.gates.configurable_tolerance:
         if behavior.scale_down.tolerance is not None:

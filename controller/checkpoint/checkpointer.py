@@ -114,7 +114,8 @@ class Checkpointer:
         key = hash_uid(hpa.uid)
         record = self._states.get_chunk(key).inherited.get(key)
         autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec, self._settings)
-        status, now = hpa.status, self._clock.now()
+        status = hpa.status
+        now = self._clock.now()
         if record is None:
             return infer_history(autoscaler, status, scale.replicas, initial, now)
         return restore_history(
@@ -129,7 +130,8 @@ class Checkpointer:
 
     def __call__(self, sync: SyncRecord) -> None:
         """Remember the history after a sync, for the next save."""
-        history, scale = sync.result.history, sync.observation.scale
+        history = sync.result.history
+        scale = sync.observation.scale
         if history.recommendations is None or not isinstance(scale, Scale):
             return
         if sync.now.monotonic_ns < self._term_start_ns:
@@ -163,13 +165,15 @@ class Checkpointer:
                 self._states.begin_term(self._clock.now(), self._window_ns)
             else:
                 self._states = await self._load(lease_epoch)
-            self._term, self._lease_epoch = term, lease_epoch
+            self._term = term
+            self._lease_epoch = lease_epoch
             self._term_start_ns = self._clock.now().monotonic_ns
 
     async def _load(self, lease_epoch: int | None) -> ChunkStates:
         """Read all available chunks and return their usable records."""
         states, chunks = await self._loader.read(lambda: len(self._autoscalers))
-        known, now = self._get_existing_keys(), self._clock.now()
+        known = self._get_existing_keys()
+        now = self._clock.now()
         for chunk in chunks:
             states.merge(chunk, known, lease_epoch=lease_epoch, now=now, window_ns=self._window_ns)
         _log.info("loaded checkpoint", hpas=states.inherited_count, chunks=len(chunks))
@@ -187,7 +191,8 @@ class Checkpointer:
             self._report_error(number, error)
             return
         if chunk is not None:
-            now, window_ns = self._clock.now(), self._window_ns
+            now = self._clock.now()
+            window_ns = self._window_ns
             self._states.extend(chunk.chunk_count)
             self._states.merge(
                 chunk, self._get_existing_keys(), lease_epoch=self._lease_epoch, now=now, window_ns=window_ns
@@ -197,7 +202,8 @@ class Checkpointer:
     async def run(self) -> None:
         """Save all chunks when a term starts, then save changed chunks in rotation until cancelled."""
         loop = asyncio.get_running_loop()
-        number, next_s = 0, loop.time()
+        number = 0
+        next_s = loop.time()
         while True:
             await asyncio.sleep(TICK_S * (1.0 + _JITTER * (self._random() - 0.5)))
             try:

@@ -127,7 +127,8 @@ async def encode_chunk(chunk: Chunk, bytes_max: int = BYTES_MAX) -> bytes:
     If it does not fit, adjacent entries are merged under their latest timestamp, so that they expire late rather than
     early. As a last resort, the least recently synced HPAs are dropped.
     """
-    records, saved_ms = dict(chunk.records), chunk.saved_ns // _MILLISECOND
+    records = dict(chunk.records)
+    saved_ms = chunk.saved_ns // _MILLISECOND
     entries_max = min(ENTRIES_MAX, max(map(_measure_longest_list, records.values()), default=0))
     while True:
         packed = _Packed(FORMAT, saved_ms, chunk.run, chunk.lease_epoch, chunk.complete, chunk.chunk_count, [])

@@ -80,10 +80,13 @@ class ChunkStates:
         """Grow to at least `count` chunks and redistribute the histories."""
         if count <= len(self._states):
             return
-        before, self._states = self._states, [*self._states, *(ChunkState() for _ in range(len(self._states), count))]
+        before = self._states
+        self._states = [*self._states, *(ChunkState() for _ in range(len(self._states), count))]
         for state in before:
-            latest, state.latest = state.latest, {}
-            inherited, state.inherited = state.inherited, {}
+            latest = state.latest
+            state.latest = {}
+            inherited = state.inherited
+            state.inherited = {}
             state.dirty = True
             for key, last_sync in latest.items():
                 self.get_chunk(key).latest[key] = last_sync

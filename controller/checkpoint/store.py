@@ -85,7 +85,8 @@ class ConfigMapStore:
 
     async def save(self, number: int, body: bytes, version: str) -> str:
         """Create the ConfigMap or patch it at `version`, and return its new resourceVersion."""
-        name, namespace = self._format_name(number), self._namespace
+        name = self._format_name(number)
+        namespace = self._namespace
         content = {"data": {"about": _ABOUT}, "binaryData": {KEY: body}}
         if version:
             # The resourceVersion makes the patch conditional.
@@ -143,7 +144,8 @@ class CheckpointLoader:
 
         If chunk 0 is unavailable, the current number of HPAs (`count_hpas`) determines how many chunks to look for.
         """
-        states, chunks = ChunkStates(), list[Chunk | None]()
+        states = ChunkStates()
+        chunks = list[Chunk | None]()
         errors: dict[int, str] = {}
         deadline_s = asyncio.get_running_loop().time() + LOAD_TIMEOUT_S
         while len(chunks) < len(states):
@@ -189,7 +191,9 @@ class CheckpointLoader:
         stored: StoredChunk = await self._store.load(number)
         chunk = None if stored.body is None else await self._decode_or_discard(stored.body, number)
         # Update the state last. A chunk whose decoding was cancelled must stay protected from overwrites.
-        state.version, state.exists, state.unread = stored.version, bool(stored.version), False
+        state.version = stored.version
+        state.exists = bool(stored.version)
+        state.unread = False
         return chunk
 
     async def _decode_or_discard(self, body: bytes, number: int) -> Chunk | None:

@@ -15,7 +15,8 @@ from controller.tools.errors import CommandError, UnreachableError, UsageError
 
 async def check_selected_namespace(args: argparse.Namespace) -> None:
     """Raise `UsageError` if the arguments name a namespace that does not exist. Call this after an empty result."""
-    namespace, location = (args.hpa or "").rpartition("/")[0] or args.namespace, build_location(args)
+    namespace = (args.hpa or "").rpartition("/")[0] or args.namespace
+    location = build_location(args)
     if namespace and not location.address:  # A controller's address may belong to another cluster than the kubeconfig.
         with suppress(ConfigurationError, UnreachableError):
             async with connect_cluster(location) as (_, client):
@@ -29,7 +30,8 @@ async def list_hpas(args: argparse.Namespace) -> list[HorizontalPodAutoscaler]:
         ConfigurationError, UnreachableError, UsageError: The HPAs cannot be listed.
     """
     async with connect_cluster(build_location(args)) as (connection, client):
-        namespace, hpas = args.namespace or connection.config.namespace or "default", []
+        namespace = args.namespace or connection.config.namespace or "default"
+        hpas = []
         async for body in list_objects(client, Collection("horizontalpodautoscalers", namespace)):
             with suppress(DecodeError):
                 hpas.append(decode_watched_autoscaler(body)[0])

@@ -234,7 +234,8 @@ def _run(program: str, argv: list[str]) -> int:
         argv[:1] = _ALIASES[argv[0]]
     name = argv[0] if argv else "--help"
     if name == "help" and argv[1:2] and argv[1] in COMMANDS:
-        name, argv = argv[1], [argv[1], "--help"]
+        name = argv[1]
+        argv = [argv[1], "--help"]
     if name in ("-h", "--help", "help"):
         sys.stdout.write(_format_help(program))
         return EXIT_OK
@@ -260,13 +261,17 @@ def _run_command(command: ModuleType, args: argparse.Namespace) -> int:
         return _run_with_lookups(command, args)
     except ConfigurationError as error:
         hint = "; or use --introspection-address HOST:PORT" if "introspection_address" in args else ""
-        message, code = f"{error}{hint}", EXIT_USAGE
+        message = f"{error}{hint}"
+        code = EXIT_USAGE
     except InputError as error:
-        message, code = str(error), EXIT_USAGE
+        message = str(error)
+        code = EXIT_USAGE
     except ClusterUnreachable as error:
-        message, code = str(error), EXIT_UNREACHABLE
+        message = str(error)
+        code = EXIT_UNREACHABLE
     except CommandError as error:
-        message, code = str(error), error.code
+        message = str(error)
+        code = error.code
     return print_error(qualify_commands(message, args), code)
 
 

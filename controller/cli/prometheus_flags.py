@@ -98,7 +98,8 @@ async def find_prometheus(
     """Yield the Prometheus to use, and the installation if it was read. A URL outside the cluster needs no cluster."""
     from controller.tools.client import client, prometheus  # noqa: PLC0415 - too slow for help
 
-    given, location = read_server_settings(args), build_location(args)
+    given = read_server_settings(args)
+    location = build_location(args)
     if given is not None and not needs_rules and ".svc" not in given.url:
         yield given, None
         return

@@ -74,7 +74,8 @@ def build_plan(autoscaler: Autoscaler, loads: Sequence[Sequence[float]], start_u
     """
     minutes = zip(*(item[-HISTORY_DAYS * DAY_MINUTES :] for item in loads), strict=True)
     load = [max((max(value, 0.0) for value in row if math.isfinite(value)), default=_MISSING) for row in minutes]
-    days, required = (len(load) - load.count(_MISSING)) // DAY_MINUTES, SEASON_DAYS_MIN + BACK_TEST_DAYS_MIN
+    days = (len(load) - load.count(_MISSING)) // DAY_MINUTES
+    required = SEASON_DAYS_MIN + BACK_TEST_DAYS_MIN
     if days < required:
         return DailyPlan(problem=f"not enough history: {days} of {required} days")
     floors = [min(floor, autoscaler.spec.replicas_max) for floor in compute_floors(load, start_up_ns)]
@@ -111,17 +112,24 @@ def back_test(
     """
     # The load is in pods, as for one CPU metric, and CPU cannot scale up from zero.
     hpa = replace(autoscaler, spec=replace(autoscaler.spec, replicas_min=max(autoscaler.replicas_min, 1)))
-    behavior, tolerance, period_ns = hpa.spec.behavior, tolerances_for_hpa(hpa), _MINUTE_NS // _SYNCS_PER_MINUTE
+    behavior = hpa.spec.behavior
+    tolerance = tolerances_for_hpa(hpa)
+    period_ns = _MINUTE_NS // _SYNCS_PER_MINUTE
     # A limit slows down scale-ups, but must not prevent them.
     limit = max(_LIMIT_RATIO, OVERLOAD_RATIO + tolerance.up)
     demand = next((value for value in load if value >= 0), 0.0)
     replicas = min(max(math.ceil(demand), hpa.replicas_min), hpa.spec.replicas_max)
     # The newest pods are removed first, so the ready pods are the lowest count during the start-up time.
     recent = deque([replicas], maxlen=max(math.ceil(start_up_ns / period_ns), 1))
-    history, total, unserved, cost = History(), 0.0, 0.0, 0
+    history = History()
+    total = 0.0
+    unserved = 0.0
+    cost = 0
     # Real syncs are slightly more than a period apart, so no recommendation is exactly at the edge of a window.
     for sync in range(len(load) * _SYNCS_PER_MINUTE):
-        minute, now_ns, ready = sync // _SYNCS_PER_MINUTE, sync * (period_ns + 1), min(recent)
+        minute = sync // _SYNCS_PER_MINUTE
+        now_ns = sync * (period_ns + 1)
+        ready = min(recent)
         used = min(demand, ready * limit)
         is_tolerated = ready * (1 - tolerance.down) <= used <= replicas * (1 + tolerance.up)
         proposal = replicas if is_tolerated else math.ceil(used)
@@ -132,9 +140,11 @@ def back_test(
                 proposal, replicas, hpa, history, now_ns, behavior
             )
         if change := max(limited.limited, floors[minute]) - replicas:
-            history, replicas = store_scale_event(hpa, history, change, now_ns), replicas + change
+            history = store_scale_event(hpa, history, change, now_ns)
+            replicas = replicas + change
         recent.append(replicas)
         demand = demand if load[minute] < 0 else load[minute]
-        total, cost = total + demand, cost + replicas
+        total = total + demand
+        cost = cost + replicas
         unserved += max(demand - min(ready, replicas) * OVERLOAD_RATIO, 0)
     return max(unserved / (total or 1), _UNSERVED_MIN), cost / (len(load) * _SYNCS_PER_MINUTE)

@@ -82,11 +82,10 @@ class Forecaster:
             return Forecast(None, str(error))
         if not targets:
             return Forecast(None, NO_METRIC)
-        plain, queries = (
-            autoscaler.without_extensions(),
-            get_queries(metadata) if self._query_annotations else Queries(),
-        )
-        entry, minute = self._entries.get(autoscaler.key), self._now_minute()
+        plain = autoscaler.without_extensions()
+        queries = get_queries(metadata) if self._query_annotations else Queries()
+        entry = self._entries.get(autoscaler.key)
+        minute = self._now_minute()
         if entry is None or (entry.autoscaler.spec.target, entry.queries, entry.targets) != (
             plain.spec.target,
             queries,
@@ -98,7 +97,8 @@ class Forecaster:
             entry = msgspec.structs.replace(entry, autoscaler=plain, refresh_minute=0)
         self._entries[autoscaler.key] = entry
         if minute >= entry.refresh_minute:
-            entry.refresh_minute, entry.start_up_ns = math.inf, _estimate_start_up_ns(pods)
+            entry.refresh_minute = math.inf
+            entry.start_up_ns = _estimate_start_up_ns(pods)
             if (requester := Requester(autoscaler.namespace, autoscaler.name)) not in self._waiting:
                 self._waiting.add(requester)
                 self._requests.put_nowait(requester)
@@ -130,7 +130,9 @@ class Forecaster:
             _log.exception("failed to compute the predictive floor", hpa=entry.autoscaler.key)
             problem = f"unexpected error: {error!r}"
         else:
-            entry.plan, entry.start_minute, entry.refresh_minute = plan, minute, minute + DAY_MINUTES
+            entry.plan = plan
+            entry.start_minute = minute
+            entry.refresh_minute = minute + DAY_MINUTES
             return
         entry.refresh_minute = self._now_minute() + RETRY_MINUTES
         if entry.plan is None or entry.plan.problem or minute - entry.start_minute >= PLAN_AGE_MAX_MINUTES:

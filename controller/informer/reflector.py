@@ -257,7 +257,8 @@ class Reflector(Generic[T]):
 
     async def _list_pages(self) -> None:
         staged = self._store.begin_replace()
-        limit, token = PAGE_ITEMS, ""
+        limit = PAGE_ITEMS
+        token = ""
         while True:
             try:
                 page = await self._source.list(limit, token)
@@ -265,7 +266,9 @@ class Reflector(Generic[T]):
                 if not token:
                     raise
                 # The continue token expired. Fall back to one full list, like client-go's pager.
-                staged, limit, token = self._store.begin_replace(), NO_LIMIT, ""
+                staged = self._store.begin_replace()
+                limit = NO_LIMIT
+                token = ""
                 continue
             except ResponseTooLarge:
                 if limit <= 1:
@@ -292,7 +295,8 @@ class Reflector(Generic[T]):
         server_timeout_s = timeouts.server_timeout_s * (1.0 + self._random())
         start_s = loop.time()
         staged = self._store.begin_replace() if initial else None
-        received, events = 0, 0
+        received = 0
+        events = 0
 
         def handle(event: WatchEvent[T]) -> None:
             nonlocal staged, received, events

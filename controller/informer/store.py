@@ -95,11 +95,13 @@ class Store(Generic[T]):
 
         On commit, handlers get a delete for each missing object, then an add or update for each listed object.
         """
-        staged, prefix = Store(self._key_of), f"{namespace}/" if namespace else ""
+        staged = Store(self._key_of)
+        prefix = f"{namespace}/" if namespace else ""
         return StagedReplace(staged.put, staged.remove, partial(self._replace, prefix, staged._items))
 
     def _replace(self, prefix: str, listed: dict[str, T]) -> None:
-        old, others = dict[str, T](), dict[str, T]()
+        old = dict[str, T]()
+        others = dict[str, T]()
         for key, item in self._items.items():
             (old if key.startswith(prefix) else others)[key] = item
         # Reuse unchanged objects. Other components still refer to them, so copies would double the memory.

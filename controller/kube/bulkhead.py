@@ -86,7 +86,9 @@ class Bulkhead:
             BulkheadError: The request timed out or was not sent.
         """
         async with AsyncExitStack() as stack:
-            digest, pools, short_timeout_s = hash(key), [self._regular], None
+            digest = hash(key)
+            pools = [self._regular]
+            short_timeout_s = None
             if digest in self._quarantined:
                 short_timeout_s = await self._wait_for_retry(stack)
             elif group is not None:
@@ -95,7 +97,8 @@ class Bulkhead:
                 if not await pool.acquire():
                     raise BulkheadError(f"request not sent: other requests to {self._source} are timing out")
                 stack.callback(pool.release)
-            start_s, outcome = asyncio.get_running_loop().time(), RequestOutcome()
+            start_s = asyncio.get_running_loop().time()
+            outcome = RequestOutcome()
             try:
                 async with asyncio.timeout(short_timeout_s or (self._timeout_s if self._enforce_timeout else None)):
                     yield outcome
@@ -126,7 +129,8 @@ class Bulkhead:
             self._earned_full_retries -= 1
             return None
         # An HPA may have only one permit. If it kept getting the regular timeout, its other queries would starve.
-        requester, now_s = REQUESTER.get(), asyncio.get_running_loop().time()
+        requester = REQUESTER.get()
+        now_s = asyncio.get_running_loop().time()
         has_had_turn = requester.name and requester == self._last_full_retry[0] and now_s < self._last_full_retry[1]
         if not self._full_retry.locked() and not has_had_turn:
             self._last_full_retry = (requester, now_s + self._timeout_s + ROTATION_S)

@@ -102,7 +102,8 @@ def _matches(entry: str, url: URL) -> bool:
         return True
     pattern, colon, port = entry.rpartition(":")
     if not colon or (":" in pattern and not pattern.endswith("]")):
-        pattern, port = entry, ""
+        pattern = entry
+        port = ""
     if not pattern or port not in ("", str(url.port)):
         return False
     host = url.host or ""

@@ -73,12 +73,15 @@ class CredentialCache:
         if "exec" not in self._user and "tokenFile" not in self._user:
             return False
         if rejected is self._current and not self._is_rejected:
-            self._is_rejected, self._refresh_at_s = True, -math.inf
+            self._is_rejected = True
+            self._refresh_at_s = -math.inf
         return True
 
     async def close(self) -> None:
         """Stop refreshing, and kill the exec plug-in if it is running."""
-        self._current, self._refresh_at_s, self._error = None, math.inf, "the client is closed"
+        self._current = None
+        self._refresh_at_s = math.inf
+        self._error = "the client is closed"
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
@@ -89,9 +92,11 @@ class CredentialCache:
         except CredentialsError as error:
             if self._current is not None:
                 _log.warning("cannot refresh credentials", error=str(error))
-            self._error, delay_s = str(error), RETRY_S
+            self._error = str(error)
+            delay_s = RETRY_S
         else:
-            self._error, self._is_rejected = "", False
+            self._error = ""
+            self._is_rejected = False
             lifetime_s = self._current.expires_s - self._clock.now().wall_ns / NANOSECONDS
             # The lower bound prevents a plug-in run per request when clock skew makes new credentials look expired.
             delay_s = max(lifetime_s - EXPIRY_MARGIN_S, 0.8 * lifetime_s, RETRY_S)
@@ -164,20 +169,23 @@ class _ExecProvider(ExecProvider):
     async def get_credentials(self) -> Credentials:
         try:
             output = msgspec.json.decode(await self._run_process(), type=_ExecCredential)
-            status, expiry = output.status, output.status.expiration_timestamp
+            status = output.status
+            expiry = output.status.expiration_timestamp
             expires_s = parse_rfc3339(expiry) / NANOSECONDS if expiry else math.inf
         except (msgspec.DecodeError, ValueError) as error:
             raise CredentialsError(f"{self._name} printed an invalid ExecCredential: {error}") from error
         if output.api_version != self.api_version:
             raise CredentialsError(f"{self._name} printed {output.api_version}, expected {self.api_version}")
-        certificate, key = status.client_certificate_data, status.client_key_data
+        certificate = status.client_certificate_data
+        key = status.client_key_data
         if bool(certificate) != bool(key) or not (certificate or status.token):
             raise CredentialsError(f"{self._name} must print a token, or a client certificate and its key")
         authorization = _format_authorization("Bearer", status.token, self._name) if status.token else None
         return Credentials(authorization, (certificate, key) if certificate and key else None, expires_s)
 
     async def _run_process(self) -> bytes:
-        has_terminal, mode = os.isatty(0) or os.isatty(2), self._config.get("interactiveMode")
+        has_terminal = os.isatty(0) or os.isatty(2)
+        mode = self._config.get("interactiveMode")
         is_interactive = os.isatty(0) and mode != "Never"
         if mode == "Always" and not is_interactive:
             raise CredentialsError(f"{self._name} has interactiveMode: Always, but stdin is not a terminal")
@@ -200,7 +208,8 @@ class _ExecProvider(ExecProvider):
             raise CredentialsError(
                 f"cannot start {self._name}: {describe_error(error)}. {hint}".rstrip(". ")
             ) from error
-        timeout_s, output = INTERACTIVE_EXEC_TIMEOUT_S if has_terminal else EXEC_TIMEOUT_S, None
+        timeout_s = INTERACTIVE_EXEC_TIMEOUT_S if has_terminal else EXEC_TIMEOUT_S
+        output = None
         try:
             async with asyncio.timeout(timeout_s):
                 output, _ = await process.communicate()

@@ -201,13 +201,15 @@ class Discovery:
         if cached.error is not None and cached.failed_s > waiting_since_s:
             # Waiters share a failure. If each retried in turn, their timeouts would add up.
             raise clear_tracebacks(cached.error)
-        start_s, version_error = self._time_s(), None
+        start_s = self._time_s()
+        version_error = None
         try:
             versions = await self.versions(group) if group else await get_core_versions(self._client)
         except NotFound:
             versions = []
         except ApiError as error:
-            cached.error, cached.failed_s = error, self._time_s()
+            cached.error = error
+            cached.failed_s = self._time_s()
             raise
         by_kind: dict[str, list[ApiResource]] = {}
         by_plural: dict[str, tuple[str, ApiResource]] = {}
@@ -224,7 +226,10 @@ class Discovery:
                     resources = by_kind.setdefault(spelling, [])
                     if all(resource.plural != other.plural for other in resources):
                         resources.append(resource)
-        cached.by_kind, cached.version_error, cached.fetched_s, cached.error = by_kind, version_error, start_s, None
+        cached.by_kind = by_kind
+        cached.version_error = version_error
+        cached.fetched_s = start_s
+        cached.error = None
         cached.by_plural = by_plural
         if by_kind:
             self._served_groups.add(group)

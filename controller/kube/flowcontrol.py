@@ -53,7 +53,8 @@ class Limiter:
     """
 
     def __init__(self, request_class: RequestClass, qps: float, burst: int) -> None:
-        permits, burst = CONCURRENT_MAX.get(request_class), max(burst, 1)
+        permits = CONCURRENT_MAX.get(request_class)
+        burst = max(burst, 1)
         self.permit: AbstractAsyncContextManager[None] = FairSemaphore(permits) if permits else nullcontext()
         self._bucket = FairRateLimiter(qps, burst) if qps > 0 and request_class in _RATE_LIMITED else None
 

@@ -35,7 +35,8 @@ T = TypeVar("T")
 
 def load_in_cluster(environment: Mapping[str, str], directory: Path) -> RestConfig:
     """Load the ServiceAccount mounted in `directory`. Raises ConfigurationError if it is incomplete."""
-    loaded, token_file = Configuration(), str(directory / "token")
+    loaded = Configuration()
+    token_file = str(directory / "token")
     try:
         load_incluster_config(
             loaded, token_filename=token_file, cert_filename=str(directory / "ca.crt"), environ=environment
@@ -194,7 +195,8 @@ def _get_oidc_token(provider: dict[str, Any]) -> str:
     if provider.get("name") != "oidc":
         raise ValueError(f"auth-provider {provider.get('name')!r} is not supported; use an exec plug-in")
     token = str((_get_field(provider, "config", dict[str, Any]) or {}).get("id-token") or "")
-    is_expired, now_s = False, SystemClock().now().wall_ns / NANOSECONDS
+    is_expired = False
+    now_s = SystemClock().now().wall_ns / NANOSECONDS
     with suppress(LookupError, TypeError, ValueError, msgspec.DecodeError):  # The server validates opaque tokens.
         is_expired = msgspec.json.decode(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["exp"] < now_s
     if not token or is_expired:

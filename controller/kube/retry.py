@@ -65,5 +65,6 @@ class ExponentialBackoff(wait_base):
         if now_s - self._last_failure_s > WATCH_RESET_S:
             self._next_s = WATCH_FIRST_S
         delay_s = self._next_s * (1.0 + self._random())
-        self._next_s, self._last_failure_s = min(self._next_s * 2, self._max_s), now_s
+        self._next_s = min(self._next_s * 2, self._max_s)
+        self._last_failure_s = now_s
         return max(delay_s, min(get_retry_after_s(retry_state) or 0.0, RETRY_AFTER_MAX_S))

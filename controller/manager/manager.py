@@ -135,7 +135,8 @@ class Manager:
 
     def collect_metrics(self) -> Iterable[Metric]:
         """Yield the Prometheus metrics that are computed at scrape time."""
-        autoscalers, pods = self.informers.autoscalers, self.informers.pods
+        autoscalers = self.informers.autoscalers
+        pods = self.informers.pods
         is_syncing = self.api.elector is None or self.api.elector.leading
         is_leading = is_syncing and not self.options.shadow
         yield gauge("hpa_controller_leading", "1 if this instance is allowed to write.", float(is_leading))

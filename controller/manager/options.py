@@ -366,10 +366,8 @@ class Options:
     @property
     def settings(self) -> Settings:
         """The algorithm's settings. Without `--emulated-version`, `VersionTracker` replaces the gates at startup."""
-        version, overrides = (
-            self.emulated_version or gates.DEFAULT_VERSION,
-            gates.parse_gate_overrides(self.feature_gates),
-        )
+        version = self.emulated_version or gates.DEFAULT_VERSION
+        overrides = gates.parse_gate_overrides(self.feature_gates)
         values = {name: getattr(self, name) for name in Settings.__struct_fields__ if name != "gates"}
         return Settings(gates=gates.resolve_gates(version, overrides), **values)
 

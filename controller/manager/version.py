@@ -72,7 +72,8 @@ class VersionTracker:
         if is_at_least(self._settings.gates, version):
             return
         _log.info("API server was upgraded", server_version=server_version, emulated_version=version)
-        old, new = self._settings.gates, self._resolve(version)
+        old = self._settings.gates
+        new = self._resolve(version)
         if new.scale_to_zero and (old.infers_scale_to_zero or not old.zero_needs_condition):
             # This process scaled targets to zero without the condition that the new version requires.
             new = replace(new, infers_scale_to_zero=True)

@@ -74,7 +74,9 @@ def build_manager(
         BindError: The serving certificate for `/metrics` or the metrics APIs cannot be loaded.
     """
     options = replace(options, lease_namespace=options.lease_namespace or rest_config.namespace)
-    clock, monitor, versions = clock or SystemClock(), PrometheusMonitor(), VersionTracker(options)
+    clock = clock or SystemClock()
+    monitor = PrometheusMonitor()
+    versions = VersionTracker(options)
     get_settings = versions.get_settings
     api = _build_api_clients(options, rest_config, clock, monitor)
     informers, modes = _build_informers(options, api.client, monitor)
@@ -209,7 +211,9 @@ def _build_control_loop(
     monitor: PrometheusMonitor,
 ) -> ControlLoop:
     """Build the steps of a sync, and connect the informer, the event handlers, the queue and the controller."""
-    autoscalers, selector_index, annotated = informers.autoscalers, SelectorIndex(), options.sources.query_annotations
+    autoscalers = informers.autoscalers
+    selector_index = SelectorIndex()
+    annotated = options.sources.query_annotations
     forecaster = None if metrics.history is None else Forecaster(metrics.history, clock, query_annotations=annotated)
     checkpointer = _build_checkpointer(options, api, informers, clock) if options.keep_history else None
     throttle = None

@@ -102,7 +102,8 @@ class HttpJsonMetricsClient:
         await self._sessions.close()
 
     def _build_url(self, query: ExternalQuery | ObjectQuery) -> str:
-        metric, selector = query.metric, query.metric.parse_selector().text
+        metric = query.metric
+        selector = query.metric.parse_selector().text
         if selector and "{selector}" not in self._url:
             # Ignoring the selector would return the value of the wrong series.
             raise _ReadError("the metric has a selector, but http-json.url has no {selector} placeholder")
@@ -134,7 +135,8 @@ class HttpJsonMetricsClient:
         return ExternalReading(values_milli, min(times_ns, default=None) if has_timestamp else None)
 
     async def _get_body(self, url: str) -> bytes:
-        target, headers = URL(url, encoded=True), {"Accept": "application/json"}
+        target = URL(url, encoded=True)
+        headers = {"Accept": "application/json"}
         try:
             if self._token_file:
                 headers["Authorization"] = f"Bearer {read_secret(self._token_file, 'http-json')}"

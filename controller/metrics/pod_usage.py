@@ -58,7 +58,9 @@ class UsageGroup(msgspec.Struct, eq=False, gc=False):
 
     def set_decoded(self, decoded: tuple[PodUsage, ...]) -> None:
         """Replace the JSON chunks with the decoded items."""
-        self.full, self.last, self.decoded = (), bytearray(), decoded
+        self.full = ()
+        self.last = bytearray()
+        self.decoded = decoded
 
 
 async def decode_groups(groups: Iterable[UsageGroup]) -> list[PodUsage]:

@@ -54,7 +54,9 @@ def build_metrics_router(settings: SourceSettings, deps: Dependencies) -> Metric
     Raises:
         ConfigurationError: The Prometheus rules, the http-json options or a plug-in are invalid.
     """
-    time_s, period_s, ttl_s = asyncio.get_running_loop().time, deps.period_s, cache_ttl_s(deps.period_s)
+    time_s = asyncio.get_running_loop().time
+    period_s = deps.period_s
+    ttl_s = cache_ttl_s(deps.period_s)
     resource = ResourceMetricsClient(
         deps.client,
         time_s,

@@ -234,7 +234,8 @@ class ResourceMetricsClient:
         """Do nothing: the REST client is shared."""
 
     async def _get_groups(self, query: ResourceQuery) -> Iterable[UsageGroup]:
-        namespace, selector = query.namespace, query.selector
+        namespace = query.namespace
+        selector = query.selector
         if MAX_AGE_S.get() is not None:
             # One HPA with a short period must not multiply the large lists that the other HPAs share.
             return await self._get_by_selector(namespace, selector)

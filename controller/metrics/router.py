@@ -160,7 +160,8 @@ class MetricsRouter:
         source = dict(self._chains[family]).get(PROMETHEUS)
         if not isinstance(source, PrometheusMetricsClient):
             return [], math.inf
-        found, ttl_s = await list_metrics(source.catalog, is_external=family == "external"), source.catalog.relist_s
+        found = await list_metrics(source.catalog, is_external=family == "external")
+        ttl_s = source.catalog.relist_s
         if found.has_failed and not found.items:
             return None, min(RETRY_S, ttl_s)
         names = (f"{item.resource}/{item.metric}" if item.resource else item.metric for item in found.items)

@@ -101,7 +101,8 @@ class HorizontalController:
 
     async def worker(self, shares: WorkerShares, group: asyncio.TaskGroup) -> None:
         """Process keys until the queue shuts down, like upstream's `worker` and `processNextWorkItem`."""
-        task, is_replaced = asyncio.current_task(), False
+        task = asyncio.current_task()
+        is_replaced = False
 
         def replace() -> None:
             nonlocal is_replaced
@@ -207,7 +208,8 @@ class HorizontalController:
             self.queue.add_rate_limited(key)
 
     def _start(self, hpa: HorizontalPodAutoscaler) -> Sync:
-        key, rate_limiter = hpa.key, self.queue.rate_limiter
+        key = hpa.key
+        rate_limiter = self.queue.rate_limiter
         now_s = asyncio.get_running_loop().time()
         lag_s = max(now_s - self.queue.priority(key), rate_limiter.overdue_s(key, now_s))
         rate_limiter.record_start(key, now_s)

@@ -149,7 +149,9 @@ class Fetcher:
         if asyncio.get_running_loop().time() - inputs.fetched_s > self._period_s and sync.fetch_count < FETCHES_MAX:
             return False
         # At zero replicas, the ScaledToZero condition determines whether metrics are needed.
-        scale, old, new = inputs.observation.scale, inputs.observation.status, sync.hpa.status
+        scale = inputs.observation.scale
+        old = inputs.observation.status
+        new = sync.hpa.status
         return old is new or _parse_pod_selector(sync.autoscaler, old, scale) == _parse_pod_selector(
             sync.autoscaler, new, scale
         )
@@ -204,7 +206,8 @@ class MetricsReader:
         Returns:
             The observation, in which a failed metric is a `ReadFailure`, and each metric's read time in seconds.
         """
-        namespace, selector = hpa.namespace, _parse_pod_selector(autoscaler, hpa.status, scale)
+        namespace = hpa.namespace
+        selector = _parse_pod_selector(autoscaler, hpa.status, scale)
         if selector is None:
             return Observation(scale, hpa.status), ()
         self._selector_index.store(namespace, hpa.name, selector)

@@ -118,7 +118,8 @@ class ForeignWriterDetector:
         state = self._states[new.key]
         is_own_write = new.version != old.version and state.sent_version == old.version
         if is_own_write:
-            state.sent_version, state.confirmed_term = None, self._leadership.term
+            state.sent_version = None
+            state.confirmed_term = self._leadership.term
         has_foreign_status = not is_own_write and new.status != old.status
         manager = self._find_writer(old, new, has_foreign_status=has_foreign_status)
         if manager is not None:
@@ -174,7 +175,8 @@ class ForeignWriterDetector:
         return max(writes, key=lambda write: write.time).manager if writes else _SAME_PROGRAM
 
     def _record_write(self, manager: str, old: HorizontalPodAutoscaler, new: HorizontalPodAutoscaler) -> None:
-        state, now = self._states[new.key], self._clock.now()
+        state = self._states[new.key]
+        now = self._clock.now()
         write = state.last_write = ForeignWrite(manager, old.status, new.status, now.monotonic_ns)
         if write.change:
             # A standby never acknowledges rescales, so drop those that no scaling policy can still count.

@@ -49,7 +49,8 @@ class EnqueueHandler:
 
         Unlike upstream, spread the HPAs over one period, so that a restart causes no burst of requests.
         """
-        rate_limiter, now_s = self._queue.rate_limiter, asyncio.get_running_loop().time()
+        rate_limiter = self._queue.rate_limiter
+        now_s = asyncio.get_running_loop().time()
         period_ago_ns = self._clock.now().wall_ns - rate_limiter.period_s * NANOSECONDS
         for hpa in initial_list:
             if (decode_created_ns(hpa.metadata) or 0) > period_ago_ns:

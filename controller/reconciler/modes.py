@@ -127,7 +127,8 @@ class ModeStore:
 
     def put(self, item: Modes) -> None:
         """Apply new modes and log the change."""
-        previous, self.modes = self.modes, item
+        previous = self.modes
+        self.modes = item
         if item == previous:
             return
         log = _log.bind(default=item.default, namespaces=dict(sorted(item.by_namespace.items())))
@@ -196,7 +197,8 @@ class FreezeEventEmitter:
 
     def __call__(self, sync: SyncRecord) -> None:
         """Emit an event if the HPA entered or left a freeze. Waiting for the modes at startup is not a freeze."""
-        hpa, blocked = sync.autoscaler, sync.blocked
+        hpa = sync.autoscaler
+        blocked = sync.blocked
         if blocked is None:
             if hpa.key in self._reported and self._reported.pop(hpa.key, False):
                 self._event_recorder.emit(hpa, Event("Normal", "ScalingUnfrozen", "the freeze has ended"))

@@ -70,9 +70,11 @@ class Reporter:
     def report_result(self, sync: Sync, record: SyncRecord, status_error: str | None) -> None:
         """Count and log a completed sync, like upstream's `ObserveReconciliationResult`."""
         result = record.result
-        error, cause = result.error, result.cause
+        error = result.error
+        cause = result.cause
         if status_error is not None and result.status_failure_counts:
-            error, cause = status_error, "internal"
+            error = status_error
+            cause = "internal"
         elif status_error is not None:
             _log.warning("status could not be written", hpa=sync.key, error=status_error)
         self._monitor.observe_reconciliation_result(

@@ -96,7 +96,8 @@ class StatusThrottle:
         if self._next_round_s <= self._time_s():
             self._next_round_s = self._time_s() + self._period_s
         self._namespaces = {name: namespace for name, namespace in self._namespaces.items() if namespace.keys}
-        budget, unused = self._rate_per_s * self._period_s, len(self._granted)
+        budget = self._rate_per_s * self._period_s
+        unused = len(self._granted)
         total = sum(len(namespace.keys) for namespace in self._namespaces.values())
         for namespace in self._namespaces.values():
             share = max(len(namespace.keys) / total, 1 / len(self._namespaces))
@@ -114,7 +115,8 @@ def estimate_deferral_s(hpa_count: int, rate_per_s: float, period_s: float) -> f
 
 def is_minor_change(hpa: HorizontalPodAutoscaler, status: Status) -> bool:
     """Return whether `status` differs from the stored status only by small changes of metric values."""
-    stored, specs = hpa.status, hpa.spec.metrics or DEFAULT_METRICS
+    stored = hpa.status
+    specs = hpa.spec.metrics or DEFAULT_METRICS
     return (
         replace(status, metrics=stored.metrics) == stored
         and len(specs) == len(stored.metrics) == len(status.metrics)

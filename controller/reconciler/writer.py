@@ -131,7 +131,8 @@ class Writer:
 
     async def report_exceeded_limit(self, sync: Sync, wall_ns: int) -> None:
         """Publish the limit that the HPA exceeds as a condition and an event, unless the status shows it already."""
-        old, update = sync.hpa.status, conditions.limit_exceeded(sync.hpa.problem or "")
+        old = sync.hpa.status
+        update = conditions.limit_exceeded(sync.hpa.problem or "")
         status = replace(old, metrics=(), conditions=conditions.set_conditions(old.conditions, [update], wall_ns))
         if status != old and self._gate.block_reason(sync) is None:
             self._emit(sync, Event("Warning", update.reason, update.message))

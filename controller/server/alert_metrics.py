@@ -69,7 +69,8 @@ class AlertMetrics:
         self._extensions.pop(key, None)
         if sync.decision.effects:
             self._extensions[key] = {effect.name for effect in sync.decision.effects}
-        replicas, scaled_to = sync.decision.replicas, sync.result.scaled_to
+        replicas = sync.decision.replicas
+        scaled_to = sync.result.scaled_to
         if scaled_to is not None and replicas is not None:
             self._count_rescale(key, up=scaled_to > replicas)
 

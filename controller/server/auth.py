@@ -50,7 +50,8 @@ class CertificateWatcher:
 
     def __init__(self, directory: str, flag: str = "--metrics-cert-dir") -> None:
         """Load the certificate. Raises BindError, which names `flag`, if the files are missing or invalid."""
-        self._certificate, self._key = Path(directory) / "tls.crt", Path(directory) / "tls.key"
+        self._certificate = Path(directory) / "tls.crt"
+        self._key = Path(directory) / "tls.key"
         self._client_ca = ""
         self._with_current_ca: WeakSet[ssl.SSLContext] = WeakSet()
         self._versions = get_file_versions((self._certificate, self._key))
@@ -97,7 +98,8 @@ class CertificateWatcher:
             ssl.SSLError, TypeError, ValueError: The bundle is invalid.
         """
         self._context = _create_context(bundle)
-        self._client_ca, self._versions = bundle, ()
+        self._client_ca = bundle
+        self._versions = ()
         self._with_current_ca.clear()
         self.refresh()
 

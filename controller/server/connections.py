@@ -193,7 +193,8 @@ class ClientConnection(asyncio.Protocol):
 
     def end_request(self) -> None:
         """Accept the next request."""
-        self.is_busy, self.unsent_bytes = False, 0
+        self.is_busy = False
+        self.unsent_bytes = 0
         if self._pending:
             self.data_received(b"")
 
@@ -215,7 +216,8 @@ class ClientConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Pass on the bytes up to the end of the current head, and keep the rest."""
-        pending, limits = self._pending, self._pool.limits
+        pending = self._pending
+        limits = self._pool.limits
         if self._handler is None or self not in self._pool.by_peer.get(self.peer, ()):
             return
         pending += data
@@ -227,7 +229,8 @@ class ClientConnection(asyncio.Protocol):
         index = pending.find(_END_OF_HEAD, max(0, self._passed_bytes - len(_END_OF_HEAD)))
         end = len(pending) if index < 0 else index + len(_END_OF_HEAD)
         part = bytes(pending[self._passed_bytes : end])
-        self._passed_bytes, self._passed_lines = end, self._passed_lines + part.count(b"\n")
+        self._passed_bytes = end
+        self._passed_lines = self._passed_lines + part.count(b"\n")
         if end > limits.head_bytes or self._passed_lines > limits.head_lines:
             if not self._transport.is_closing():
                 self._transport.write(_HEAD_TOO_LARGE)
@@ -235,7 +238,9 @@ class ClientConnection(asyncio.Protocol):
             return
         if index >= 0:
             del pending[:end]
-            self.is_busy, self._passed_bytes, self._passed_lines = True, 0, 0
+            self.is_busy = True
+            self._passed_bytes = 0
+            self._passed_lines = 0
         self._handler.data_received(part)
 
     def connection_lost(self, exc: Exception | None) -> None:

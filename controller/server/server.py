@@ -53,10 +53,12 @@ class Server:
             BindError: The serving certificate is missing or invalid.
         """
         self.certificates = [CertificateWatcher(metrics_cert_dir)] if metrics_cert_dir else []
-        metrics, tls = build_metrics_route(registry), None
+        metrics = build_metrics_route(registry)
+        tls = None
         if self.certificates:
             reviews = DelegatingAuthorizer(client, asyncio.get_running_loop().time)
-            metrics, tls = require_authorization(metrics, reviews.authorize), self.certificates[0].get_context
+            metrics = require_authorization(metrics, reviews.authorize)
+            tls = self.certificates[0].get_context
         checks = {"caches": ready}
         if metrics_api is not None:
             registry.register(CallbackCollector(metrics_api.collect_metrics))
@@ -103,7 +105,8 @@ def build_metrics_route(registry: CollectorRegistry) -> Handler:
     async def render(_: None) -> bytes:
         nonlocal next_s
         await asyncio.sleep(max(0.0, next_s - time_s()))
-        body, yielded_bytes = bytearray(), 0
+        body = bytearray()
+        yielded_bytes = 0
         for batch in render_batches(registry.collect()):
             body += batch
             if len(body) - yielded_bytes > _BYTES_PER_ITERATION:

@@ -228,7 +228,8 @@ class LoopLag:
         loop = asyncio.get_running_loop()
         interval_s = PROBE_INTERVAL_S
         while True:
-            deadline_s, cpu_start_s = loop.time() + interval_s, self._cpu_time_s()
+            deadline_s = loop.time() + interval_s
+            cpu_start_s = self._cpu_time_s()
             await asyncio.sleep(interval_s)
             lag_s = max(0.0, loop.time() - deadline_s)
             self._lag.observe(lag_s)

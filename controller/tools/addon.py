@@ -47,15 +47,15 @@ class Introspection(Addon):
 
     def __init__(self, components: Components) -> None:
         super().__init__(components)
-        options, informers, client, clock = (
-            components.options,
-            components.informers,
-            components.client,
-            components.clock,
-        )
-        foreign_writers, get_settings = components.foreign_writers, components.get_settings
+        options = components.options
+        informers = components.informers
+        client = components.client
+        clock = components.clock
+        foreign_writers = components.foreign_writers
+        get_settings = components.get_settings
         prober = build_prober(components.metrics)
-        autoscalers, period_s = informers.autoscalers, options.sync_period_s
+        autoscalers = informers.autoscalers
+        period_s = options.sync_period_s
         self._options = options
         self._informers = informers
         self._foreign_writers = foreign_writers
@@ -71,7 +71,8 @@ class Introspection(Addon):
         for observer in (self._sync_log, self._summaries, self._comparator):
             autoscalers.add_event_handler(observer)
 
-        encoder, directory = RecordingEncoder(period_s, clock.now()), options.record_directory
+        encoder = RecordingEncoder(period_s, clock.now())
+        directory = options.record_directory
         self.recorder = None if directory is None else Recorder(directory, options.record_bytes_max, encoder)
         broadcaster = SyncBroadcaster(encoder, clock.now, get_settings)
         recording = () if self.recorder is None else (self.recorder,)
@@ -139,7 +140,8 @@ class Introspection(Addon):
 
     def _get_status(self) -> ControllerStatus:
         """Describe this instance for the dashboard."""
-        options, standby = self._options, self._availability.check_leader()
+        options = self._options
+        standby = self._availability.check_leader()
         role = "Shadow" if options.shadow else "Standby" if standby else "Leader"
         name = options.identity.rpartition("_")[0]
         if options.shard is not None:
@@ -147,7 +149,8 @@ class Introspection(Addon):
             name += f" (shard {options.shard.index} of {options.shard.total})"
         details = (note.text for note in self._informers.get_health_notes())
         notes = tuple(filter(None, (standby, self._informers.not_ready_reason(), *details)))
-        compared, failed = self._comparator.counts.total(), self._comparator.counts["failed"]
+        compared = self._comparator.counts.total()
+        failed = self._comparator.counts["failed"]
         agreeing = compared - failed - self._comparator.replica_differences_total
         return ControllerStatus(role, name, notes, compared, agreeing)
 

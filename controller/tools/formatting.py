@@ -26,11 +26,13 @@ def format_amount(milli: float, resource: str = "") -> str:
     if resource == "cpu":
         return f"{milli:g}m" if abs(milli) < _MILLI and milli else f"{milli / _MILLI:.10g}"
     if resource == "memory" or resource.startswith("hugepages"):
-        value, unit = milli / _MILLI, ""
+        value = milli / _MILLI
+        unit = ""
         for larger in ("Ki", "Mi", "Gi", "Ti"):
             if abs(value) < _KIBI:
                 break
-            value, unit = value / _KIBI, larger
+            value = value / _KIBI
+            unit = larger
         return f"{value:.4g}{unit}"
     whole, rest = divmod(abs(int(milli)), _MILLI)
     sign = "-" if milli < 0 else ""

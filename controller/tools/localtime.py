@@ -47,13 +47,15 @@ def parse_moment(text: str, now_ms: int, zone: tzinfo | None = None) -> Moment:
     text = text.strip()
     try:
         if typed := _TYPED.fullmatch(f"{text} 00:00" if re.fullmatch(_DAY, text) else text):
-            starts_ms, span_ms = _find_instants(typed, now_ms, zone), 1000 if typed["second"] else _MINUTE_MS
+            starts_ms = _find_instants(typed, now_ms, zone)
+            span_ms = 1000 if typed["second"] else _MINUTE_MS
         elif re.fullmatch(r"\d{10}|\d{13}", text):
             span_ms = 1000 if len(text) == _UNIX_SECONDS_DIGITS else 1
             starts_ms = [int(text) * span_ms]
         else:
             age_ms = parse_long_duration(text.removesuffix(" ago")) // 1_000_000
-            starts_ms, span_ms = [max(now_ms - age_ms, 0)], 1000 if age_ms % _MINUTE_MS else _MINUTE_MS
+            starts_ms = [max(now_ms - age_ms, 0)]
+            span_ms = 1000 if age_ms % _MINUTE_MS else _MINUTE_MS
     except (ValueError, OverflowError, OSError):
         raise ValueError(f"{text[:60]!r} is not a time such as {_EXAMPLES}") from None
     if not starts_ms:
@@ -77,7 +79,8 @@ def _find_instants(typed: re.Match[str], now_ms: int, zone: tzinfo | None) -> li
     if typed["minute"].startswith("24:"):  # Python 3.14 reads this as 00:00 of the same day.
         raise ValueError("hour must be in 0..23")
     clock = time.fromisoformat(f"{typed['minute']:0>5}{typed['second'] or ''}{offset}")
-    zone, clock = clock.tzinfo or zone, clock.replace(tzinfo=None)
+    zone = clock.tzinfo or zone
+    clock = clock.replace(tzinfo=None)
     now = datetime.fromtimestamp(now_ms / 1000, zone)
     if typed["day"] not in (None, "today", "yesterday"):
         day = date.fromisoformat(typed["day"])

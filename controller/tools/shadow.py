@@ -189,7 +189,8 @@ def _classify(
 
 def get_lookback_ns(autoscaler: Autoscaler) -> int:
     """Return the HPA's longest stabilization window or policy period."""
-    behavior, settings = autoscaler.spec.behavior, autoscaler.settings
+    behavior = autoscaler.spec.behavior
+    settings = autoscaler.settings
     if behavior is None:
         return settings.downscale_stabilization_ns
     periods_s = (get_longest_policy_period(rules) for rules in (behavior.scale_up, behavior.scale_down))
@@ -203,7 +204,8 @@ def _shift(candidate: SyncInputs, shift_ns: int) -> SyncInputs:
 
 def _compute_status(before: Status, after: Status, candidate: SyncInputs) -> Status:
     """Compute the local status from the replica count that the other controller saw."""
-    observation, now = candidate.observation, candidate.now
+    observation = candidate.observation
+    now = candidate.now
     scale = observation.scale
     if isinstance(scale, Scale):
         scale = replace(scale, replicas=after.replicas_current)
@@ -261,7 +263,8 @@ def _format_metrics(status: Status) -> str:
 
 def have_same_objects(item: SyncInputs, other: SyncInputs) -> bool:
     """Return whether two syncs had the same inputs, apart from metric values and the target's `spec.replicas`."""
-    left, right = item.observation, other.observation
+    left = item.observation
+    right = other.observation
     return (
         item.autoscaler == other.autoscaler
         and _get_scale_key(left.scale) == _get_scale_key(right.scale)

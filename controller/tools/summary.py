@@ -207,11 +207,16 @@ class SummaryStore:
 
 def summarize(sync: SyncRecord, previous: SyncSummary | None = None) -> SyncSummary:
     """Summarize a sync, continuing the trend of the HPA's previous summary."""
-    decision, wall_ns = sync.decision, sync.now.wall_ns
+    decision = sync.decision
+    wall_ns = sync.now.wall_ns
     point = build_point(wall_ns, sync.autoscaler.spec, sync.observation.pods, decision, sync.write)
-    index, metric, ratio, ages_s = find_deciding_metric(decision), None, None, None
+    index = find_deciding_metric(decision)
+    metric = None
+    ratio = None
+    ages_s = None
     if index is not None and decision.evaluation and isinstance(result := decision.evaluation.results[index], Proposal):
-        metric, details = point.metrics[index], result.details
+        metric = point.metrics[index]
+        details = result.details
         ratio = (details.refilled or details.usage).ratio if isinstance(details, PerPodDetails) else details.ratio
         ages_s = sample_ages_s(sync.observation.readings[index], wall_ns)
     trend = previous.trend if previous else ()
@@ -259,7 +264,8 @@ def build_point(wall_ns: int, spec: Spec, pods: tuple[Pod, ...], decision: Decis
 
 def get_metric_value(metric: MetricSpec, result: Proposal | MetricFailure) -> MetricValue:
     """Return a metric's value and target as `kubectl get hpa` shows them."""
-    name, amount = metric_name(metric), get_effective_target(metric).amount
+    name = metric_name(metric)
+    amount = get_effective_target(metric).amount
     if isinstance(result, MetricFailure):
         return MetricValue(name)
     details = result.details
@@ -298,7 +304,8 @@ def limited_by(decision: Decision, replicas_min: int = 0) -> Limit:
     """Return the last constraint that changed the replica count."""
     if decision.path is not Path.METRICS:
         return _PATHS[decision.path]
-    limit, stabilization = decision.limit, decision.stabilization
+    limit = decision.limit
+    stabilization = decision.stabilization
     if decision.effects and decision.desired != decision.builtin_desired:
         return "extension"
     if decision.forbidden_window is not None:
@@ -326,7 +333,8 @@ def find_binding_effect(decision: Decision) -> Effect | None:
 
 def find_disabled_direction(hpa: Autoscaler, decision: Decision) -> Literal["scaleUp", "scaleDown"] | None:
     """Return the direction whose `selectPolicy: Disabled` limited the count, or None."""
-    behavior, limit = hpa.spec.behavior, decision.limit
+    behavior = hpa.spec.behavior
+    limit = decision.limit
     if behavior is None or limit is None or hpa.is_legacy:
         return None
     if limit.reason == "ScaleUpLimit" and behavior.scale_up.select == "Disabled":
@@ -361,7 +369,9 @@ def build_row(
             max_replicas=spec.replicas_max,
         )
     if summary is not None:
-        metric, ratio, last_ns = summary.metric, summary.ratio, summary.last_scale_ns
+        metric = summary.metric
+        ratio = summary.ratio
+        last_ns = summary.last_scale_ns
         since_s = (wall_ns - summary.at_ns) / NANOSECONDS
         period_s = max(period_s, spec.extensions.sync_period_ns / NANOSECONDS)
         row = replace(
@@ -396,7 +406,8 @@ def get_used_samples(inputs: SyncInputs, decision: Decision, index: int) -> dict
     """Return the samples that contributed to a per-pod metric, in milli-units by pod. Empty for other metrics."""
     if decision.evaluation is None or index >= len(inputs.observation.readings):
         return {}
-    result, reading = decision.evaluation.results[index], inputs.observation.readings[index]
+    result = decision.evaluation.results[index]
+    reading = inputs.observation.readings[index]
     if not isinstance(result, Proposal) or not isinstance(result.details, PerPodDetails):
         return {}
     grouping = result.details.grouping

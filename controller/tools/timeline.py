@@ -32,7 +32,9 @@ def format_bar(replicas: int, scaled_to: int | None) -> str:
     """Draw the replicas that stay (█), are added (▒) and are removed (·), up to `BAR_MAX`."""
     after = replicas if scaled_to is None else scaled_to
     blocks = min(replicas, after, BAR_MAX), min(after, BAR_MAX), min(replicas, BAR_MAX)
-    stay, added, removed = blocks[0], blocks[1] - blocks[0], blocks[2] - blocks[0]
+    stay = blocks[0]
+    added = blocks[1] - blocks[0]
+    removed = blocks[2] - blocks[0]
     bar = "█" * stay + "▒" * added + "·" * removed
     return bar if max(replicas, after) <= BAR_MAX else bar[:-1] + "…"
 
@@ -58,7 +60,8 @@ def format_reasons(decision: Decision) -> str:
     assert decision.evaluation is not None  # noqa: S101  # Always set on this path.
     name = f" ({strip_selector(decision.evaluation.name)})" if len(decision.evaluation.results) > 1 else ""
     parts = [f"metrics want {decision.evaluation.replicas}{name}"]
-    stabilization, limit = decision.stabilization, decision.limit
+    stabilization = decision.stabilization
+    limit = decision.limit
     if stabilization is not None and stabilization.stabilized != stabilization.desired:
         side = "up" if stabilization.stabilized < stabilization.desired else "down"
         parts.append(f"the scale-{side} window keeps {stabilization.stabilized}")

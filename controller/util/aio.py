@@ -38,7 +38,8 @@ T = TypeVar("T")
 
 async def run_until_stopped(stop: asyncio.Event, coroutine: Coroutine[Any, Any, T]) -> T | None:
     """Return the coroutine's result. If `stop` is set first, cancel the coroutine and return None."""
-    task, stopped = asyncio.create_task(coroutine), asyncio.create_task(stop.wait())
+    task = asyncio.create_task(coroutine)
+    stopped = asyncio.create_task(stop.wait())
     try:
         await asyncio.wait((task, stopped), return_when=asyncio.FIRST_COMPLETED)
         return None if stop.is_set() else await task

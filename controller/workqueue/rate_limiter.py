@@ -64,7 +64,8 @@ class SyncPeriodRateLimiter:
         """
         period_s = self.get_period_s(key)
         due_s = self._started_s.get(key, now_s) + period_s
-        slew_s, offset_s = SLEW * period_s, self._get_slot_offset_s(key)
+        slew_s = SLEW * period_s
+        offset_s = self._get_slot_offset_s(key)
         # All keys of a slot get exactly the same float, so the queue orders them the same way in every period.
         slot_s = offset_s + math.floor((due_s + slew_s - offset_s) / period_s) * period_s
         return max(slot_s, due_s - slew_s, now_s + min(DELAY_MIN_S, DELAY_MIN_PERIODS * period_s))

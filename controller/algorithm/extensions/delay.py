@@ -56,7 +56,8 @@ def track_delays(
         return {}
     started = {effect.delays: now.monotonic_ns for effect in effects if effect.delays}
     timers = started | dict(decision.history.extensions.delayed_since_ns)
-    current, needed = decision.replicas or 0, _get_needed_replicas(autoscaler, decision, pods, now)
+    current = decision.replicas or 0
+    needed = _get_needed_replicas(autoscaler, decision, pods, now)
     if needed is not None and needed <= current:
         timers.pop("up", None)
     # Usage that is too doubtful for a scale-up does not disprove the need for a scale-down either.
@@ -67,7 +68,8 @@ def track_delays(
 
 def _get_needed_replicas(autoscaler: Autoscaler, decision: Decision, pods: tuple[Pod, ...], now: Now) -> int | None:
     """Return the replicas that the highest measured usage ratio calls for, or None if the metrics prove nothing."""
-    evaluation, current = decision.evaluation, decision.replicas or 0
+    evaluation = decision.evaluation
+    current = decision.replicas or 0
     if evaluation is None or evaluation.error is not None:
         return None
     proposals = [result for result in evaluation.results if isinstance(result, Proposal)]

@@ -26,7 +26,8 @@ SYNC_GAP_MAX_NS: Final = 60 * NANOSECONDS
 
 def sum_negative_values(autoscaler: Autoscaler, readings: tuple[Reading, ...]) -> tuple[Autoscaler, Effect | None]:
     """Return the HPA with the summation of Kubernetes 1.33 and its effect, if the readings need that summation."""
-    settings, pairs = autoscaler.settings, zip(autoscaler.metrics, readings, strict=False)
+    settings = autoscaler.settings
+    pairs = zip(autoscaler.metrics, readings, strict=False)
     if not any(is_mistaken_for_overflow(metric, reading, settings.gates) for metric, reading in pairs):
         return autoscaler, None
     settings = replace(settings, gates=replace(settings.gates, negative_sum_overflows=False))
@@ -47,14 +48,16 @@ def hold_recommendations(
     if lost_ns > 0:
         latest = {entry.replicas: entry.at_ns for entry in sorted(known, key=lambda entry: entry.at_ns)}
         held = tuple(Recommendation(replicas, at_ns + lost_ns) for replicas, at_ns in latest.items())
-    behavior, settings = autoscaler.spec.behavior, autoscaler.settings
+    behavior = autoscaler.spec.behavior
+    settings = autoscaler.settings
     window_ns = settings.downscale_stabilization_ns if behavior is None else get_windows_ns(behavior, settings)[1]
     return tuple(entry for entry in held if entry.at_ns > now.monotonic_ns - window_ns)
 
 
 def get_effect(autoscaler: Autoscaler, decision: Decision, pods: tuple[Pod, ...]) -> Effect | None:
     """Return the minimum that prevents or limits this decision's scale-down, or None."""
-    current, desired = decision.replicas or 0, decision.desired or 0
+    current = decision.replicas or 0
+    desired = decision.desired or 0
     if decision.path is Path.BELOW_MIN and desired < current:  # The legacy algorithm counts existing pods.
         return Effect("outage", "not scaling down because pods are missing", floor=current, delays="down")
     if decision.path is not Path.METRICS or desired >= current:

@@ -53,11 +53,14 @@ def decide_with_extensions(
 
     `decide` applies the rollout safeguard itself, because the correction must precede stabilization.
     """
-    extensions, safeguards = autoscaler.spec.extensions, autoscaler.safeguards
-    counted, ownership = observation, None
+    extensions = autoscaler.spec.extensions
+    safeguards = autoscaler.safeguards
+    counted = observation
+    ownership = None
     if "owned-pods" in safeguards:
         counted, ownership = owned_pods.filter_pods(autoscaler.spec.target, observation)
-    guarded, summation = autoscaler, None
+    guarded = autoscaler
+    summation = None
     if "outage" in safeguards:
         guarded, summation = outage.sum_negative_values(autoscaler, observation.readings)
     decision = decide(guarded, counted, history, now)
@@ -104,7 +107,8 @@ def _get_floors(
         yield delay.check_expiry(effect, decision.history, now) or effect
     yield fallback.get_effect(extensions.fallback, decision.history.extensions.failing_since_ns, now)
     yield schedule.get_effect(extensions.schedule, now)
-    recent, forecast = decision.history.extensions.recent_load, observation.extensions.forecast
+    recent = decision.history.extensions.recent_load
+    forecast = observation.extensions.forecast
     yield predictive.get_effect(extensions.predictive, forecast, recent, decision.replicas or 0)
 
 
@@ -113,18 +117,22 @@ def _apply_bounds(autoscaler: Autoscaler, decision: Decision) -> Decision:
     if decision.replicas is None:
         return decision
     original = decision.replicas if decision.desired is None else decision.desired
-    desired, reason = original, decision.rescale_reason
+    desired = original
+    reason = decision.rescale_reason
     for effect in decision.effects:
         if effect.floor is not None and desired < (floor := min(effect.floor, autoscaler.spec.replicas_max)):
-            desired, reason = floor, f"{effect.name}: {effect.message}"
+            desired = floor
+            reason = f"{effect.name}: {effect.message}"
         if effect.ceiling is not None and desired > (ceiling := max(effect.ceiling, autoscaler.replicas_min)):
-            desired, reason = ceiling, decision.rescale_reason
+            desired = ceiling
+            reason = decision.rescale_reason
     return decision if desired == original else replace(decision, desired=desired, rescale_reason=reason)
 
 
 def _report(autoscaler: Autoscaler, decision: Decision, status: Status, now: Now) -> Decision:
     """Update the extensions' status conditions. Emit an event for an invalid annotation not yet in the status."""
-    active, valid = ConditionUpdate(EXTENSION_ACTIVE, None), ConditionUpdate(ANNOTATIONS_VALID, None)
+    active = ConditionUpdate(EXTENSION_ACTIVE, None)
+    valid = ConditionUpdate(ANNOTATIONS_VALID, None)
     if effects := decision.effects:
         reason = ",".join(dict.fromkeys(effect.name.title().replace("-", "") for effect in effects))
         active = ConditionUpdate(EXTENSION_ACTIVE, "True", reason, "; ".join(effect.message for effect in effects))

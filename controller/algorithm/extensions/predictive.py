@@ -18,11 +18,13 @@ def get_effect(
     """
     if mode is None:
         return None
-    floor, reason = max(map(get_floor, recent), default=0), "for the level and variation of the recent load"
+    floor = max(map(get_floor, recent), default=0)
+    reason = "for the level and variation of the recent load"
     if mode != "observe":
         floor = min(floor, replicas)
     if forecast is not None and forecast.replicas is not None and forecast.replicas >= floor:
-        floor, reason = forecast.replicas, f"for the load that recurs daily (back-test: {forecast.detail})"
+        floor = forecast.replicas
+        reason = f"for the load that recurs daily (back-test: {forecast.detail})"
     else:
         daily = f" (no daily floor: {forecast.detail})" if forecast is not None and forecast.replicas is None else ""
         if not floor:

@@ -42,7 +42,9 @@ _IDLE_NOISE: Final = 1.4
 
 def track(autoscaler: Autoscaler, observation: Observation, decision: Decision, now_ns: int) -> tuple[RecentLoad, ...]:
     """Add a sync's measurements to the state in the decision's history. A metric that was edited starts again."""
-    known, states, load_max = decision.history.extensions.recent_load, [], autoscaler.spec.replicas_max
+    known = decision.history.extensions.recent_load
+    states = []
+    load_max = autoscaler.spec.replicas_max
     results = decision.evaluation.results if decision.evaluation else ()
     for index, metric in enumerate(autoscaler.metrics):
         state = next((item for item in known if item.metric == metric), None) or RecentLoad(metric)
@@ -82,19 +84,22 @@ def _list_load_ratios(pods: list[SampledPod], replicas: int) -> list[float]:
 
 def add_measurement(state: RecentLoad, load: float, pods: int, now_ns: int) -> RecentLoad:
     """Update the averages and the current minute. `pods` reported the load, and is 0 if no pods did."""
-    load, minutes = max(load, 0.0), state.minutes
+    load = max(load, 0.0)
+    minutes = state.minutes
     elapsed_ns = min(max(now_ns - state.measured_ns, 1), _GAP_MAX_NS) if minutes else 1
     # Within the first hour, the averages are plain means, so that they do not have to grow from zero.
     weight_ns = min(state.weight_ns + elapsed_ns, _TIME_CONSTANT_NS)
     earlier = next((item.first for item in reversed(minutes) if now_ns - item.at_ns >= _LAG_NS), load)
     level = state.level + (load - state.level) * elapsed_ns / weight_ns
     variation = state.variation + (abs(load - earlier) - state.variation) * elapsed_ns / weight_ns
-    needed, replicas = _FRACTION * (level + 2 * variation), state.replicas
+    needed = _FRACTION * (level + 2 * variation)
+    replicas = state.replicas
     if not needed <= replicas <= needed * _HYSTERESIS + 1:
         replicas = ceil_to_int32(needed)
     minute = LoadMinute(now_ns, load, load, pods, load / (pods or 1))
     if minutes and now_ns - minutes[-1].at_ns < _MINUTE_NS:
-        last, minutes = minutes[-1], minutes[:-1]
+        last = minutes[-1]
+        minutes = minutes[:-1]
         peak = minute if load > last.highest else last
         minute = LoadMinute(
             last.at_ns, last.first, peak.highest, peak.pods, min(last.lowest_ratio, minute.lowest_ratio)

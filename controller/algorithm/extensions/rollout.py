@@ -36,10 +36,12 @@ def correct_evaluation(
 
     The results of the individual metrics, and therefore `status.currentMetrics`, stay as upstream calculates them.
     """
-    current, proposals = context.scale.replicas, []
+    current = context.scale.replicas
+    proposals = []
     if current <= 0:
         return decision, evaluation
-    states, warm_up_ns = dict(decision.history.extensions.rollout), autoscaler.spec.extensions.warm_up_ns
+    states = dict(decision.history.extensions.rollout)
+    warm_up_ns = autoscaler.spec.extensions.warm_up_ns
     unproven = 0  # The highest proposal of a metric for which no warm pod shows the load.
     for index, (metric, result) in enumerate(zip(autoscaler.metrics, evaluation.results, strict=True)):
         corrected: int | None
@@ -93,7 +95,9 @@ def _correct_per_pod(
 
     `resource` is empty for a Pods metric. `counted` is the number of samples that upstream used.
     """
-    current, threshold, live = context.scale.replicas, 1 + context.tolerance.up, _get_live_pods(context.pods)
+    current = context.scale.replicas
+    threshold = 1 + context.tolerance.up
+    live = _get_live_pods(context.pods)
     terminating = [entry.ratio for entry in pods if entry.pod.deleted and entry.pod.name in state.warm]
     pods = [entry for entry in pods if not entry.pod.deleted]
     if not pods:
@@ -130,7 +134,8 @@ def _correct_per_pod(
 
     # When the surge pods go, their requests move to the other pods but their memory does not. The ratio after the
     # rollout therefore lies between two bounds. The lower one takes the busiest pods, because a canary may be idle.
-    lowest, highest = sum(sorted(loads)[-current:]) / current, ratio * max(len(serving), current) / current
+    lowest = sum(sorted(loads)[-current:]) / current
+    highest = ratio * max(len(serving), current) / current
     if lowest > threshold:
         return _scale_by(lowest, context), state
     grown = _scale_by(ratio if resource == "memory" else highest, context)

@@ -72,7 +72,8 @@ def track_spikes(pods: list[SampledPod], previous: Mapping[str, float], normal_r
     for entry in pods:
         # StatefulSets reuse names, so a sample can belong to the pod's predecessor.
         if entry.is_starting and entry.sample.timestamp_ns >= (entry.pod.started_ns or 0):
-            spike, ready = previous.get(entry.pod.name, 0), entry.ready_fraction
+            spike = previous.get(entry.pod.name, 0)
+            ready = entry.ready_fraction
             if ready < _HALF:
                 spike = max(spike, entry.ratio)
             elif entry.ratio < spike * _HALF or (ready == 1 and entry.ratio <= normal_ratio):

@@ -78,13 +78,17 @@ def build_status(previous: Status, decision: Decision, write: Write | None, now:
 
 def _decide_without_metrics(decision: Decision, autoscaler: Autoscaler) -> Decision:
     if decision.path is Path.PAUSED:
-        desired, reason = 0, ""
+        desired = 0
+        reason = ""
     elif decision.path is Path.ABOVE_MAX:
-        desired, reason = autoscaler.spec.replicas_max, events.ABOVE_MAX
+        desired = autoscaler.spec.replicas_max
+        reason = events.ABOVE_MAX
     elif autoscaler.replicas_min > 0:
-        desired, reason = autoscaler.replicas_min, events.BELOW_MIN
+        desired = autoscaler.replicas_min
+        reason = events.BELOW_MIN
     else:
-        desired, reason = 1, "Current number of replicas must be greater than 0"
+        desired = 1
+        reason = "Current number of replicas must be greater than 0"
     metrics = tuple(_CPU_NOT_EVALUATED if is_cpu(metric) else MetricStatus() for metric in autoscaler.metrics)
     return replace(decision, desired=desired, rescale_reason=reason, metrics=metrics)
 
@@ -92,8 +96,11 @@ def _decide_without_metrics(decision: Decision, autoscaler: Autoscaler) -> Decis
 def _decide_from_metrics(
     decision: Decision, autoscaler: Autoscaler, scale: Scale, observation: Observation, now: Now
 ) -> Decision:
-    metrics, settings, current = autoscaler.metrics, autoscaler.settings, scale.status_replicas
-    tolerance, readings = Tolerance(settings.tolerance, settings.tolerance), dict(enumerate(observation.readings))
+    metrics = autoscaler.metrics
+    settings = autoscaler.settings
+    current = scale.status_replicas
+    tolerance = Tolerance(settings.tolerance, settings.tolerance)
+    readings = dict(enumerate(observation.readings))
     context = MetricContext(autoscaler.namespace, scale, observation.pods, settings, tolerance, now)
     results = tuple(
         compute_replicas_for_metric(metric, readings.get(index), context) for index, metric in enumerate(metrics)
@@ -129,8 +136,11 @@ def _decide_from_metrics(
 
 
 def _apply_bounds(autoscaler: Autoscaler, proposed: int, current: int) -> Limit:
-    minimum, maximum, rate_limit = max(autoscaler.replicas_min, 1), autoscaler.spec.replicas_max, max(2 * current, 4)
-    limited, reason = min(max(proposed, minimum), maximum, rate_limit), "DesiredWithinRange"
+    minimum = max(autoscaler.replicas_min, 1)
+    maximum = autoscaler.spec.replicas_max
+    rate_limit = max(2 * current, 4)
+    limited = min(max(proposed, minimum), maximum, rate_limit)
+    reason = "DesiredWithinRange"
     if limited > proposed:
         reason = "TooFewReplicas"
     elif limited < proposed:

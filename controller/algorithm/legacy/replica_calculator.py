@@ -63,7 +63,8 @@ def _get_resource_replicas(target_percent: int, reading: Reading | None, context
     requests = calculate_requests(pods, "cpu", "", Gates(pod_level_resources=False))
     get_usage = partial(get_resource_utilization_ratio, requests_milli=requests, target_percent=target_percent)
     replicas, details = _calc_replicas(get_pod_metrics(reading.items, "cpu", ""), context, get_usage, requests)
-    average, percent = from_milli(details.usage.average_milli), details.usage.utilization
+    average = from_milli(details.usage.average_milli)
+    percent = details.usage.utilization
     status = MetricStatus("Resource", "cpu", average_value=average, average_utilization=percent)
     return Proposal(replicas, "CPU utilization", status, details)
 
@@ -75,7 +76,8 @@ def _get_metric_replicas(
         raise _build_read_error(reading)
 
     def get_usage(values_milli: Mapping[str, int]) -> Usage:
-        total_milli, count = sum(values_milli.values()), len(values_milli)
+        total_milli = sum(values_milli.values())
+        count = len(values_milli)
         mean = total_milli / 1000 / count  # 1.5 divides whole units, and the rounding can change the replica count.
         return Usage(total_milli, count, saturate(round(round(mean, 3) * 1000)), ieee_divide(mean, target_milli / 1000))
 
@@ -98,7 +100,9 @@ def _calc_replicas(
         error = MetricError("did not receive metrics for any ready pods" if context.pods else NO_PODS)
         error.grouping = grouping
         raise error
-    current, usage, tolerance = context.scale.status_replicas, get_usage(values), context.settings.tolerance
+    current = context.scale.status_replicas
+    usage = get_usage(values)
+    tolerance = context.settings.tolerance
     if not grouping.missing and not (grouping.unready and usage.ratio > 1.0):
         if abs(1.0 - usage.ratio) <= tolerance:
             return current, PerPodDetails(grouping, usage, Rule.WITHIN_TOLERANCE)
@@ -112,11 +116,14 @@ def _calc_replicas(
         filled = dict.fromkeys(grouping.missing, 0) if usage.utilization is None else {}
     values |= filled
     adjusted = get_usage(values)
-    replicas, rule = ceil_to_int32(adjusted.ratio * len(values)), Rule.FILLED_RATIO_TIMES_SAMPLES
+    replicas = ceil_to_int32(adjusted.ratio * len(values))
+    rule = Rule.FILLED_RATIO_TIMES_SAMPLES
     if abs(1.0 - adjusted.ratio) <= tolerance:
-        replicas, rule = current, Rule.FILLED_WITHIN_TOLERANCE
+        replicas = current
+        rule = Rule.FILLED_WITHIN_TOLERANCE
     elif usage.ratio < 1.0 < adjusted.ratio or usage.ratio > 1.0 > adjusted.ratio:
-        replicas, rule = current, Rule.FILLED_FLIPPED
+        replicas = current
+        rule = Rule.FILLED_FLIPPED
     return replicas, PerPodDetails(grouping, usage, rule, filled, adjusted, len(values))
 
 

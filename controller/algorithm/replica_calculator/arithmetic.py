@@ -78,7 +78,8 @@ def _calc_per_pod_replicas(
     get_usage: Callable[[Mapping[str, int]], Usage],
     get_fallback_milli: Callable[[str], int],
 ) -> tuple[int, PerPodDetails]:
-    current, usage = context.scale.replicas, get_usage(values_milli)
+    current = context.scale.replicas
+    usage = get_usage(values_milli)
     scale_up_with_unready = grouping.unready and usage.ratio > 1.0
     if not scale_up_with_unready and not grouping.missing:
         if context.tolerance.is_within(usage.ratio):
@@ -88,14 +89,18 @@ def _calc_per_pod_replicas(
     filled_milli = _fill_missing(grouping, usage.ratio, get_fallback_milli)
     samples = {**values_milli, **filled_milli}
     adjusted = get_usage(samples)
-    replicas, rule = ceil_to_int32(adjusted.ratio * len(samples)), Rule.FILLED_RATIO_TIMES_SAMPLES
+    replicas = ceil_to_int32(adjusted.ratio * len(samples))
+    rule = Rule.FILLED_RATIO_TIMES_SAMPLES
     # Assumed values may dampen a change but must never reverse it.
     if context.tolerance.is_within(adjusted.ratio):
-        replicas, rule = current, Rule.FILLED_WITHIN_TOLERANCE
+        replicas = current
+        rule = Rule.FILLED_WITHIN_TOLERANCE
     elif usage.ratio < 1.0 < adjusted.ratio or usage.ratio > 1.0 > adjusted.ratio:
-        replicas, rule = current, Rule.FILLED_FLIPPED
+        replicas = current
+        rule = Rule.FILLED_FLIPPED
     elif (adjusted.ratio < 1.0 and replicas > current) or (adjusted.ratio > 1.0 and replicas < current):
-        replicas, rule = current, Rule.FILLED_AGAINST_DIRECTION
+        replicas = current
+        rule = Rule.FILLED_AGAINST_DIRECTION
     return replicas, PerPodDetails(grouping, usage, rule, filled_milli, adjusted, len(samples))
 
 
@@ -116,14 +121,18 @@ def get_usage_ratio_replica_count(
     Raises:
         MetricError: The ready pods must be counted, but the selector matches no pods.
     """
-    ratio, ready = ieee_divide(float(usage_milli), float(target_milli)), None
+    ratio = ieee_divide(float(usage_milli), float(target_milli))
+    ready = None
     if context.scale.replicas == 0:
-        replicas, rule = ceil_to_int32(ratio), Rule.RATIO_FROM_ZERO
+        replicas = ceil_to_int32(ratio)
+        rule = Rule.RATIO_FROM_ZERO
     elif context.tolerance.is_within(ratio):
-        replicas, rule = context.scale.replicas, Rule.WITHIN_TOLERANCE
+        replicas = context.scale.replicas
+        rule = Rule.WITHIN_TOLERANCE
     elif context.pods:
         ready = get_ready_pods_count(context.pods)
-        replicas, rule = ceil_to_int32(ratio * ready), Rule.RATIO_TIMES_READY
+        replicas = ceil_to_int32(ratio * ready)
+        rule = Rule.RATIO_TIMES_READY
     else:
         raise MetricError(f"unable to calculate ready pods: {NO_PODS}")
     return replicas, SingleValueDetails(usage_milli, target_milli, ratio, rule, pods_ready=ready)
@@ -139,9 +148,11 @@ def get_per_pod_metric_replicas(
     current = context.scale.status_replicas
     ratio = ieee_divide(float(usage_milli), float(target_milli) * float(current))
     if context.tolerance.is_within(ratio):
-        replicas, rule = current, Rule.WITHIN_TOLERANCE
+        replicas = current
+        rule = Rule.WITHIN_TOLERANCE
     else:
-        replicas, rule = ceil_to_int32(ieee_divide(float(usage_milli), float(target_milli))), Rule.USAGE_PER_REPLICA
+        replicas = ceil_to_int32(ieee_divide(float(usage_milli), float(target_milli)))
+        rule = Rule.USAGE_PER_REPLICA
     return replicas, SingleValueDetails(usage_milli, target_milli, ratio, rule, replicas=current)
 
 

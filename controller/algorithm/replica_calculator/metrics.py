@@ -56,13 +56,16 @@ def compute_replicas_for_metrics(
         compute_replicas_for_metric(metric, readings[index] if index < len(readings) else None, context)
         for index, metric in enumerate(metrics)
     )
-    best, name, error = 0, "", None
+    best = 0
+    name = ""
+    error = None
     failures: list[MetricFailure] = []
     for result in results:
         if isinstance(result, MetricFailure):
             failures.append(result)
         elif best == 0 or result.replicas > best:
-            best, name = result.replicas, result.name
+            best = result.replicas
+            name = result.name
     if failures:
         first = failures[0]
         error = f"invalid metrics ({len(failures)} invalid out of {len(metrics)}), first error is: {first.wrapped}"
@@ -109,19 +112,23 @@ def compute_replicas_for_metric(
 def _compute_status_for_resource_metric(
     metric: ResourceMetric | ContainerResourceMetric, reading: Reading | None, context: MetricContext
 ) -> Proposal:
-    resource, target = metric.name, get_effective_target(metric)
+    resource = metric.name
+    target = get_effective_target(metric)
     container = metric.container if isinstance(metric, ContainerResourceMetric) else ""
     if target.field == "averageValue":
-        name, prefix = f"{resource} resource", f"failed to get {resource} usage"
+        name = f"{resource} resource"
+        prefix = f"failed to get {resource} usage"
     elif target.field == "averageUtilization":
         kind = "resource" if isinstance(metric, ResourceMetric) else "container resource"
-        name, prefix = f"{resource} {kind} utilization (percentage of request)", f"failed to get {resource} utilization"
+        name = f"{resource} {kind} utilization (percentage of request)"
+        prefix = f"failed to get {resource} utilization"
     else:
         raise MetricError("invalid target: set averageUtilization or averageValue")
     if not isinstance(reading, ResourceReading) or not reading.items:
         cause = _describe_read_error(reading, ResourceReading, "resource")
         raise MetricError(f"{prefix}: unable to get metrics for resource {resource}: {cause}")
-    samples, gates = get_pod_metrics(reading.items, resource, container), context.settings.gates
+    samples = get_pod_metrics(reading.items, resource, container)
+    gates = context.settings.gates
     try:
         if container and not gates.skips_sample_without_container:
             require_container_samples(reading.items, container)
@@ -139,7 +146,8 @@ def _compute_status_for_resource_metric(
 
 
 def _compute_status_for_pods_metric(metric: PodsMetric, reading: Reading | None, context: MetricContext) -> Proposal:
-    name, target = metric.metric.name, get_effective_target(metric)
+    name = metric.metric.name
+    target = get_effective_target(metric)
     _validate_metric_selector(metric.metric)
     if target.field is None:
         raise MetricError("invalid target: set averageValue")
@@ -153,7 +161,9 @@ def _compute_status_for_pods_metric(metric: PodsMetric, reading: Reading | None,
 def _compute_status_for_object_metric(
     metric: ObjectMetric, reading: Reading | None, context: MetricContext
 ) -> Proposal:
-    identifier, described, target = metric.metric, metric.described, get_effective_target(metric)
+    identifier = metric.metric
+    described = metric.described
+    target = get_effective_target(metric)
     _validate_metric_selector(identifier)
     if target.field is None:
         raise MetricError("invalid target: set type Value with value, or type AverageValue with averageValue")
@@ -162,7 +172,8 @@ def _compute_status_for_object_metric(
             f"unable to get metric {identifier.name} of {described.kind} {context.namespace}/{described.name}: "
             f"{_describe_read_error(reading, ObjectReading, 'custom')}"
         )
-    is_average, gates = target.field == "averageValue", context.settings.gates
+    is_average = target.field == "averageValue"
+    gates = context.settings.gates
     name = f"{described.kind} metric {identifier.name}"
     if is_average and not gates.names_object_average_by_kind:
         name = _format_external_name(identifier)
@@ -175,7 +186,8 @@ def _compute_status_for_object_metric(
 def _compute_status_for_external_metric(
     metric: ExternalMetric, reading: Reading | None, context: MetricContext
 ) -> Proposal:
-    identifier, target = metric.metric, get_effective_target(metric)
+    identifier = metric.metric
+    target = get_effective_target(metric)
     is_average = target.field == "averageValue"
     if target.field is None:
         raise MetricError("invalid target: set value or averageValue")
@@ -186,7 +198,8 @@ def _compute_status_for_external_metric(
         raise MetricError(f"unable to get external metric {identifier.name}{selector}: {cause}")
     overflows = arithmetic.is_mistaken_for_overflow(metric, reading, context.settings.gates)
     usage_milli = INT64_MAX if overflows else arithmetic.sum_series(reading.values_milli)
-    name, status = _format_external_name(identifier), MetricStatus("External", metric=identifier)
+    name = _format_external_name(identifier)
+    status = MetricStatus("External", metric=identifier)
     proposal = _compute_single_value(usage_milli, target.amount, name, status, context, is_average=is_average)
     if overflows:
         return replace(proposal, details=replace(proposal.details, misread_milli=reading.values_milli))

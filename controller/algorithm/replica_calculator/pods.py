@@ -56,7 +56,8 @@ def _classify(pod: Pod, sample: Sample | None, resource: str, settings: Settings
 
 def _classify_for_cpu(pod: Pod, sample: Sample, settings: Settings, now: Now) -> GroupReason:
     """Treat starting pods as unready, because their CPU usage does not reflect the load."""
-    ready, started_ns = pod.ready, pod.started_ns
+    ready = pod.ready
+    started_ns = pod.started_ns
     if ready is None:
         return GroupReason.NO_READY_CONDITION
     if started_ns is None:

@@ -282,7 +282,8 @@ def _convert_metric_status(raw: _Metric) -> MetricStatus:
     source = raw.source()
     if source is None:
         return MetricStatus(raw.type)
-    current, path = source.current or _Target(), f"{SOURCE_KEYS[raw.type]}.current"
+    current = source.current or _Target()
+    path = f"{SOURCE_KEYS[raw.type]}.current"
     return MetricStatus(
         type=intern(raw.type),
         resource=intern(source.name),
@@ -418,7 +419,8 @@ def serialize_spec(spec: Spec) -> dict[str, Any]:
         "metrics": [_serialize_metric(metric) for metric in spec.metrics],
     }
     if spec.behavior is not None:
-        up, down = spec.behavior.scale_up, spec.behavior.scale_down
+        up = spec.behavior.scale_up
+        down = spec.behavior.scale_down
         body["behavior"] = {"scaleUp": _serialize_rules(up), "scaleDown": _serialize_rules(down)}
     return _drop_unset(body)
 

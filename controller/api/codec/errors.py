@@ -24,7 +24,8 @@ class DecodeError(ValueError):
     """
 
     def __init__(self, problem: str, path: str = "") -> None:
-        problem, path = printable(problem), printable(path)
+        problem = printable(problem)
+        path = printable(path)
         super().__init__(f"{problem} - at `$.{path}`" if path else problem)
         self.problem = problem
         self.path = path

@@ -74,7 +74,9 @@ _CLAIMED: Final = msgspec.json.Decoder(list[_Claimed] | None)
 def decode_pod(body: bytes) -> tuple[str, Pod, str]:
     """Return a pod's namespace, the pod and its resourceVersion. Raises `DecodeError` if it is malformed or huge."""
     raw = _DECODER.decode(body)
-    metadata, spec, status = raw.metadata, raw.spec or _Spec(), raw.status or _Status()
+    metadata = raw.metadata
+    spec = raw.spec or _Spec()
+    status = raw.status or _Status()
     pod = Pod(
         name=metadata.name,
         labels=_decode_pod_labels(bytes(metadata.labels)),

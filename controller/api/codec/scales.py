@@ -74,7 +74,8 @@ def decode_scale(body: bytes) -> Scale:
         DecodeError: The body is malformed, or its selector cannot be converted to a LabelSelector.
     """
     raw = _SCALE.decode(body)
-    spec, status = raw.spec or _Replicas(), raw.status or _ScaleStatus()
+    spec = raw.spec or _Replicas()
+    status = raw.status or _ScaleStatus()
     return Scale(
         replicas=spec.replicas or 0,
         status_replicas=status.replicas or 0,
@@ -91,7 +92,9 @@ def decode_workload(body: bytes, kind: Literal["ReplicationController", "Deploym
     Pass `Deployment` as `kind` for any workload whose selector is a LabelSelector.
     """
     workload: _Workload[Any] = (_REPLICATION_CONTROLLER if kind == "ReplicationController" else _WORKLOAD).decode(body)
-    metadata, spec, status = workload.metadata, workload.spec or _WorkloadSpec(), workload.status or _Replicas()
+    metadata = workload.metadata
+    spec = workload.spec or _WorkloadSpec()
+    status = workload.status or _Replicas()
     # The selector of a ReplicationController is a plain map of labels.
     selector = spec.selector if isinstance(spec.selector, SelectorSchema) else SelectorSchema(spec.selector)
     scale = Scale(

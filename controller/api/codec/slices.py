@@ -53,7 +53,8 @@ class ItemSlices:
         # Join only once, because copying costs as much as splitting.
         text = bytearray().join(self._parts)
         for end, start in self._guess_boundaries(text):
-            replaced, text[end] = text[end], CLOSED
+            replaced = text[end]
+            text[end] = CLOSED
             try:
                 items = ARRAY.decode(memoryview(text)[: end + 1])
             except msgspec.DecodeError:
@@ -72,7 +73,8 @@ class ItemSlices:
         return _LIST.decode(b'{"items":%b' % rest if self._boundary is not None else rest).items or []
 
     def _reset_buffer(self, rest: bytes, threshold: int) -> None:
-        self._parts, self._bytes = [rest], len(rest)
+        self._parts = [rest]
+        self._bytes = len(rest)
         self._threshold = max(threshold, SLICE_BYTES)
 
     def _skip_to_items(self) -> None:

@@ -37,15 +37,19 @@ def decode_watched_autoscaler(
         DecodeError: The metadata is malformed.
     """
     encoded = decode_autoscaler(body)
-    identity, spec_text = encoded.identity, bytes(encoded.spec)
+    identity = encoded.identity
+    spec_text = bytes(encoded.spec)
     before = known(identity.key)
     same_spec = None
     if before is not None and before.spec_text == spec_text:
-        same_spec, spec_text = before.spec, before.spec_text
+        same_spec = before.spec
+        spec_text = before.spec_text
     try:
         spec, status, problem = _decode_within_limits(encoded, same_spec)
     except DecodeError as error:
-        spec, status, problem = _EMPTY_SPEC, Status(), error
+        spec = _EMPTY_SPEC
+        status = Status()
+        problem = error
     if (extensions := decode_extensions(encoded.metadata)) != spec.extensions:
         spec = replace(spec, extensions=extensions)
     watched = HorizontalPodAutoscaler(

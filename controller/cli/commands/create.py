@@ -29,7 +29,8 @@ _LABEL_WIDTH: Final = 10
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `create`. Those that `kubectl autoscale` also has mean the same."""
-    source, count = parser.add_mutually_exclusive_group(required=True), int_between(1, 2**31 - 1)
+    source = parser.add_mutually_exclusive_group(required=True)
+    count = int_between(1, 2**31 - 1)
     source.add_argument(
         "--metric", metavar="SELECTOR", help="series name, with matchers if needed, to derive a query from"
     )
@@ -91,9 +92,11 @@ async def run(args: argparse.Namespace) -> int:
 
     if args.min > args.max:
         raise UsageError(f"--min {args.min} is greater than --max {args.max}")
-    server, others = read_server_settings(args), [args.cpu] if args.cpu else []
+    server = read_server_settings(args)
+    others = [args.cpu] if args.cpu else []
     async with open_workload(args, may_write=True) as (cluster, workload):
-        target, name = workload.target, args.name or workload.target.name
+        target = workload.target
+        name = args.name or workload.target.name
         bodies = list_objects(cluster.client, Collection("horizontalpodautoscalers", workload.namespace))
         hpas = [decode_watched_autoscaler(body)[0] async for body in bodies]
         current = [hpa for hpa in hpas if (hpa.spec.target.kind, hpa.spec.target.name) == (target.kind, target.name)]
@@ -112,7 +115,8 @@ async def run(args: argparse.Namespace) -> int:
             sys.stderr.write("Try:\n" if error.choices else "")
             sys.stderr.writelines(f"  {escape_controls(choice)}\n" for choice in error.choices)
             return EXIT_FAILED
-        desired, manifest = min(max(trial.proposed, args.min), args.max), _build_manifest(workload, definition, args)
+        desired = min(max(trial.proposed, args.min), args.max)
+        manifest = _build_manifest(workload, definition, args)
         limit = f" (the metric asks for {trial.proposed})" if desired != trial.proposed else ""
         kind = "Pods" if definition.is_per_pod else "External"
         _report(args, "Evidence", definition.evidence)
@@ -152,7 +156,8 @@ async def _define(resolver: "Resolver", workload: "Workload", args: argparse.Nam
 
 
 def _build_manifest(workload: "Workload", definition: "Definition", args: argparse.Namespace) -> dict[str, Any]:
-    target, annotations = workload.target, definition.build_annotations()
+    target = workload.target
+    annotations = definition.build_annotations()
     metadata = {"name": args.name or target.name, "namespace": workload.namespace}
     return {
         "apiVersion": "autoscaling/v2",
@@ -169,7 +174,8 @@ def _build_manifest(workload: "Workload", definition: "Definition", args: argpar
 
 def _report(args: argparse.Namespace, label: str, texts: Iterable[str], *, is_wrapped: bool = True) -> None:
     """Print a labelled block. Standard output is left to the manifest if one was asked for."""
-    indent, stream = " " * _LABEL_WIDTH, sys.stdout if args.output == "text" else sys.stderr
+    indent = " " * _LABEL_WIDTH
+    stream = sys.stdout if args.output == "text" else sys.stderr
     lines = [
         line
         for text in map(escape_controls, texts)
@@ -226,7 +232,8 @@ async def _create(cluster: "ClusterAccess", manifest: dict[str, Any], *, is_dry_
     from controller.kube.flowcontrol import RequestClass
 
     options = {"field_manager": "kubectl-hpa"} | ({"dry_run": "All"} if is_dry_run else {})
-    namespace, body = manifest["metadata"]["namespace"], msgspec.json.encode(manifest)
+    namespace = manifest["metadata"]["namespace"]
+    body = msgspec.json.encode(manifest)
     try:
         await cluster.client.call(
             lambda api: api.autoscaling_v2.create_namespaced_horizontal_pod_autoscaler(namespace, body, **options),

@@ -74,7 +74,8 @@ async def _serve(args: argparse.Namespace, source: "DataSource | None") -> None:
     from controller.server.listener import HttpListener
     from controller.tools.dashboard.routes import build_dashboard_routes
 
-    stop, shadow = asyncio.Event(), None
+    stop = asyncio.Event()
+    shadow = None
     async with AsyncExitStack() as stack:
         if source is None:
             source, shadow = await _connect(args, stack)
@@ -122,7 +123,8 @@ class _QualifiedSource:
     """A `DataSource` whose suggested commands have the user's connection flags."""
 
     def __init__(self, source: "DataSource", args: argparse.Namespace) -> None:
-        self._source, self._args = source, args
+        self._source = source
+        self._args = args
 
     async def get_overview(self, query: "OverviewQuery") -> "Overview":
         return qualify_commands(await self._source.get_overview(query), self._args)

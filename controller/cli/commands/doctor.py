@@ -157,7 +157,8 @@ def format_report(report: DoctorReport, width: int, *, verbose: bool = False) ->
     if report.healthy:
         lines.append(f"no problem found: {format_names(report.healthy)}")
     problems = sum(item.severity == "problem" for item in report.findings)
-    warnings, unchecked = len(report.findings) - problems, {key for gap in report.unchecked for key in gap.hpas}
+    warnings = len(report.findings) - problems
+    unchecked = {key for gap in report.unchecked for key in gap.hpas}
     summary = f"{problems} {plural('problem', problems)}, {warnings} {plural('warning', warnings)}"
     summary += f"; not checked completely: {format_names(unchecked)}" if unchecked else ""
     return wrap_block([*lines, f"{report.hpas} {plural('HPA', report.hpas)}: {summary}"], width)

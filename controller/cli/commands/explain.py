@@ -190,7 +190,8 @@ def render_explanation(
 
     `moment` is the time that the user asked about, or the start of the period if `is_period` is set.
     """
-    width, history = max(WIDTH_MIN, min(width, WIDTH_MAX)), response.history
+    width = max(WIDTH_MIN, min(width, WIDTH_MAX))
+    history = response.history
     if response.partial:
         yield from _wrap([f"partial: {response.partial}"], width, "yellow")
     if history is None or moment is None:
@@ -211,7 +212,8 @@ def render_explanation(
 def _render_selected(
     response: ExplainResponse, history: HistoryReport, moment: Moment, width: int, *, verbose: bool
 ) -> Iterator[Text]:
-    selected, missing = history.selected, f"The history has no decision at {format_local(moment.start_ms)}."
+    selected = history.selected
+    missing = f"The history has no decision at {format_local(moment.start_ms)}."
     if selected is None:
         yield from _wrap([missing], width, "yellow")
         return
@@ -237,10 +239,8 @@ def _render_table(entries: Sequence[HistoryEntry], width: int) -> Iterator[Text]
         cells = format_local(entry.at_ms, None, TIME_OF_DAY), _format_change(entry), value, entry.limit
         rows.append((*(printable(cell) or "-" for cell in cells), str(entry.count), printable(note)))
     header, *lines = format_table([row[:-1] for row in rows])
-    column, days = (
-        max(map(len, (header, *lines))) + 3,
-        [format_local(entry.at_ms, None, "%Y-%m-%d (%Z)") for entry in entries],
-    )
+    column = max(map(len, (header, *lines))) + 3
+    days = [format_local(entry.at_ms, None, "%Y-%m-%d (%Z)") for entry in entries]
     yield Text(f"{header:<{column}}NOTE" if any(row[-1] for row in rows[1:]) else header, style="bold")
     room = max(width - column, _NOTE_COLUMNS_MIN)
     for index, (entry, line, row) in enumerate(zip(entries, lines, rows[1:], strict=True)):
@@ -259,7 +259,8 @@ def _format_change(entry: HistoryEntry) -> str:
 
 def _render_sync(response: ExplainResponse, width: int, *, verbose: bool) -> Iterator[Text]:
     sync = response.syncs[-1]
-    explained, at_ms = sync.explained, parse_rfc3339(sync.time) // 1_000_000
+    explained = sync.explained
+    at_ms = parse_rfc3339(sync.time) // 1_000_000
 
     def render(lines: Iterable[str], style: str = "") -> Iterator[Text]:
         return _wrap((localize(line, at_ms) for line in lines), width, style)

@@ -30,7 +30,8 @@ async def run(args: argparse.Namespace) -> int:
 
     if not re.fullmatch(r"[\w:.]*", args.match):
         raise UsageError(f"invalid --match {args.match!r}: expected a part of a series name, such as requests")
-    server, subject = read_server_settings(args), "/".join(args.workload)
+    server = read_server_settings(args)
+    subject = "/".join(args.workload)
     async with open_workload(args) as (cluster, workload), open_resolver(cluster, server, print_note) as resolver:
         names = await find_names(resolver, workload, args.match)
         candidates = await describe_candidates(resolver, workload, names[:RESOLVED_MAX])

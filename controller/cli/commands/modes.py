@@ -51,7 +51,8 @@ async def run(args: argparse.Namespace) -> int:
     """Show or change the modes."""
     from controller.tools.client.modes import run_command
 
-    namespaces, action = [*args.namespaces, *args.namespace], getattr(args, "set", None) or args.command
+    namespaces = [*args.namespaces, *args.namespace]
+    action = getattr(args, "set", None) or args.command
     if namespaces and args.all:
         raise UsageError(f"{args.command}: specify namespaces or --all, not both")
     if action != "modes" and not namespaces and not args.all:
@@ -85,7 +86,8 @@ def _print_modes(args: argparse.Namespace, result: "ModesResult", namespaces: li
 
 def _report_problems(args: argparse.Namespace, command: str, result: "ModesResult", namespaces: list[str]) -> int:
     """Print the reasons why the command may not have its intended effect, and return the exit code."""
-    modes, code = result.modes, EXIT_OK
+    modes = result.modes
+    code = EXIT_OK
     for problem in modes.problems.values():
         print_error(f"warning: invalid entry, treated as freeze: {printable(problem)}", EXIT_OK)
     for name in result.unverified:

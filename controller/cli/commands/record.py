@@ -188,7 +188,8 @@ async def _record(args: argparse.Namespace, write: Callable[[bytes], None]) -> N
     """
     from controller.tools.client.client import connect_controller
 
-    loop, current = asyncio.get_running_loop(), asyncio.current_task()
+    loop = asyncio.get_running_loop()
+    current = asyncio.current_task()
     assert current is not None  # noqa: S101  # Always called within a task.
     stopped = False
 
@@ -223,7 +224,8 @@ def _build_path(args: argparse.Namespace, default_namespace: str) -> str:
 
 async def _split_lines(chunks: AsyncIterator[bytes], write: Callable[[bytes], None]) -> None:
     """Split chunks into lines, skipping heartbeats and any truncated last line."""
-    previous, line_count = bytearray(), 0
+    previous = bytearray()
+    line_count = 0
     async for chunk in chunks:
         previous += chunk
         if b"\n" not in chunk:

@@ -72,7 +72,8 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Replay every recording, continuing past any that cannot be read."""
-    requests, paths = _parse_variants(args), find(args.paths)
+    requests = _parse_variants(args)
+    paths = find(args.paths)
     if args.check:
         if args.name or args.report is not None or args.output != "text":
             raise UsageError("--check cannot be combined with --name, --report or --output")
@@ -160,7 +161,8 @@ def _write(path: Path, report: Report, replayed: list[Path]) -> int:
 
 def _check(paths: list[Path], requests: tuple[VariantRequest, ...]) -> int:
     """Compare every recording with its own outcomes."""
-    passed, code = 0, EXIT_OK
+    passed = 0
+    code = EXIT_OK
     request = requests[0] if requests else VariantRequest(AS_RECORDED)
     for path in paths:
         try:
@@ -265,7 +267,8 @@ def summary_lines(label: str, stats: VariantStats, *, named: bool) -> Iterator[s
     if (first := stats.first) is None:
         yield f"{label}: {stats.describe_agreement()}"
     else:
-        decision, subject = first.variants[stats.index], f" of {first.hpa}" if named else ""
+        decision = first.variants[stats.index]
+        subject = f" of {first.hpa}" if named else ""
         yield (
             f"{label}: differs in {stats.differing} of {stats.syncs} syncs, "
             f"first at {timeline.format_time(first.t)}{subject}: "

@@ -48,7 +48,8 @@ async def run(args: argparse.Namespace) -> int:
                         raise UsageError("no installed rules found; pass --prometheus-rules FILE")
                     file.write(sources.rules)
                     file.flush()
-                    args.prometheus_rules, rules = file.name, read_rules(file.name)
+                    args.prometheus_rules = file.name
+                    rules = read_rules(file.name)
                 return await (_evaluate if args.hpa else _list)(args, rules, server)
     except SelectorError as error:
         raise CommandError(f"invalid selector in the target's scale: {error}") from error

@@ -90,7 +90,8 @@ def format_comparison(response: ShadowResponse, hpa: str, last: int, width: int)
         key=lambda item: (item.kind != "extension", has_replica_difference(item.fields), item.kind == "logic"),
     )
     response = _filter(msgspec.structs.replace(response, latest=tuple(ranked)), hpa, last)
-    hpas, skipped = response.hpas, response.left_to_others
+    hpas = response.hpas
+    skipped = response.left_to_others
     yield from wrap_block(_format_verdict(response), width)
     if skipped:
         for key, writer in sorted(skipped.items()):
@@ -118,7 +119,8 @@ def format_comparison(response: ShadowResponse, hpa: str, last: int, width: int)
 
 
 def _format_verdict(response: ShadowResponse) -> Iterator[str]:
-    objections, count = response.objections, len(response.agreeing)
+    objections = response.objections
+    count = len(response.agreeing)
     if objections:
         yield f"Not confirmed for {len(objections)} of {len(objections) + count} HPAs: {format_names(objections)}"
         yield from (f"  {key}: {text}" for key, text in sorted(objections.items())[:_OBJECTIONS_SHOWN])
@@ -153,7 +155,8 @@ def _format_difference(item: Difference, width: int) -> Iterator[str]:
     yield from wrap_line(escape_controls(heading), width, hanging=4)
     for field in item.fields:
         yield f"    {field.name}"
-        theirs, ours = field.theirs, field.ours
+        theirs = field.theirs
+        ours = field.ours
         if field.name == METRICS:
             theirs, ours = _summarize_metrics(theirs, ours)
         yield from _format_side("theirs", theirs, width)

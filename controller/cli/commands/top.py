@@ -103,7 +103,8 @@ async def run(args: argparse.Namespace) -> int:
     from controller.tools.client.client import ControllerClient
     from controller.tools.client.request import get_json, poll
 
-    namespace, latest = "", TopResponse(())
+    namespace = ""
+    latest = TopResponse(())
     is_full_screen = args.watch and args.output == "text" and sys.stdout.isatty()
 
     async def fetch(controller: ControllerClient) -> tuple[bytes, TopResponse]:

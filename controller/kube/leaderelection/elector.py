@@ -105,11 +105,13 @@ class LeaseLock:
                 lambda api: api.coordination_v1.read_namespaced_lease(self._settings.name, self._settings.namespace),
             )
         except NotFound:
-            self.is_missing, self.uid = True, ""
+            self.is_missing = True
+            self.uid = ""
             return None
         self.is_missing = False
         lease = decode_response(body, _Lease, "the Lease")
-        self._metadata, self.uid = lease.metadata, lease.metadata.uid
+        self._metadata = lease.metadata
+        self.uid = lease.metadata.uid
         return lease.spec or LeaseSpec()
 
     async def write(self, client: RestClient, spec: LeaseSpec) -> None:
@@ -131,7 +133,8 @@ class LeaseLock:
         body = msgspec.json.encode(
             {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": spec}
         )
-        name, namespace = self._settings.name, self._settings.namespace
+        name = self._settings.name
+        namespace = self._settings.namespace
         if self.is_missing:
             response = await self._call(
                 client, lambda api: api.coordination_v1.create_namespaced_lease(namespace, body)

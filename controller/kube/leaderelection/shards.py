@@ -51,7 +51,8 @@ class ShardElector:
     @property
     def lease_epoch(self) -> int | None:
         """The shard's lease epoch. Resharding skips an epoch, which marks older checkpoints as incomplete."""
-        own, main = self._own.lease_epoch, self._main.lease_epoch
+        own = self._own.lease_epoch
+        main = self._main.lease_epoch
         return None if own is None or main is None else own + main % (1 << TRANSITIONS_BITS)
 
     @property

@@ -44,7 +44,10 @@ class ApiClient(client.ApiClient):
         # The library's constructors load the system's certificates, which takes 60 ms, for a session without options
         # for keep-alive, TLS flags or SOCKS. A contract test compares the attributes.
         self.configuration = client.Configuration(host=config.server)
-        self.pool_threads, self.default_headers, self.cookie, self.client_side_validation = 1, {}, "", True
+        self.pool_threads = 1
+        self.default_headers = {}
+        self.cookie = ""
+        self.client_side_validation = True
         self.rest_client = object.__new__(client.rest.RESTClientObject)
         self._config = config
         self._http_proxy = config.proxy if config.proxy and config.proxy.startswith("http") else None

@@ -33,7 +33,8 @@ class BodyReader:
 
 
 async def _read_at_most(response: aiohttp.ClientResponse, size_bytes: int, start: bytes = b"") -> bytes:
-    parts, left_bytes = [start], size_bytes - len(start)
+    parts = [start]
+    left_bytes = size_bytes - len(start)
     # A larger read would make aiohttp enlarge its buffer.
     while left_bytes and (part := await response.content.read(min(left_bytes, SMALL_BYTES_MAX))):
         parts.append(part)

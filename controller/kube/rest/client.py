@@ -203,7 +203,8 @@ class RestClient:
                 await self._connection.credentials.get()
             self._has_logged_in = True
         timeout_s = self._connection.config.timeout_s or timeout_s
-        limiter, is_queued = self._limiters[request_class], True
+        limiter = self._limiters[request_class]
+        is_queued = True
         try:
             async with asyncio.timeout(None if request_class in SYNC_READS else timeout_s) as timeout, limiter.permit:
                 await limiter.throttle()
@@ -233,7 +234,8 @@ class RestClient:
         )
 
     async def _send(self, request: Request, request_class: RequestClass, read: _Reader[T]) -> T:
-        start_s, response = self._time_s(), None
+        start_s = self._time_s()
+        response = None
         try:
             async with self._connection.send(request) as response:
                 self._observe(request_class.value, request.method, str(response.status), self._time_s() - start_s)

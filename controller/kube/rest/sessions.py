@@ -142,7 +142,8 @@ class SessionPool(Generic[S]):
         """Close all sessions. Requests in flight fail."""
         self._is_closed = True
         async with self._lock:
-            sessions, self._current = list(self._all), None
+            sessions = list(self._all)
+            self._current = None
             for counted in sessions:
                 await counted.session.close()
 
@@ -171,7 +172,8 @@ class SessionPool(Generic[S]):
         await self._replace()
 
     async def _replace(self) -> None:
-        previous, self._current = self._current, _CountedSession(self._create_session(self._tls))
+        previous = self._current
+        self._current = _CountedSession(self._create_session(self._tls))
         self._all.add(self._current)
         if previous is not None:
             await previous.retire()

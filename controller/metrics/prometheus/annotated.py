@@ -54,7 +54,8 @@ class AnnotationMetricsClient:
         try:
             return await self._read(query, await self._restrict(query.promql or "", query.namespace))
         except PrometheusError as error:
-            message, cause = f"{prefix}: {error}", error.cause
+            message = f"{prefix}: {error}"
+            cause = error.cause
         except (PromqlError, selectors.SelectorError) as error:
             message = cause = f"{prefix}: {error}"
         self._runner.logger.report(READ_FAILED, message, cause, namespace=query.namespace)
@@ -73,7 +74,8 @@ class AnnotationMetricsClient:
 
     def _admit(self, namespace: str, key: int) -> None:
         """Record the use of a query, or raise PromqlError if it is new and the namespace has too many."""
-        now_s, used_s = asyncio.get_running_loop().time(), self._in_use.setdefault(namespace, {})
+        now_s = asyncio.get_running_loop().time()
+        used_s = self._in_use.setdefault(namespace, {})
         # The entries are in the order of their last use.
         while used_s and used_s[oldest := next(iter(used_s))] < now_s - IN_USE_S:
             del used_s[oldest]

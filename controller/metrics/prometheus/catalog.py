@@ -157,7 +157,8 @@ class Catalog:
         return self._hints.get(key, "")
 
     def _find_hints(self, metric: str, *, is_external: bool) -> Iterator[str]:
-        own, other = self.rules.custom, self.rules.external
+        own = self.rules.custom
+        other = self.rules.external
         own, other = (other, own) if is_external else (own, other)
         named = {name: rule for rule in own if rule.series_name and (name := rule.metric_name(rule.series_name))}
         if metric in named:
@@ -188,7 +189,8 @@ class Catalog:
 
     async def _refresh(self, key: MetricKey) -> Lookup:
         """Look up a metric and store the result. If a rule cannot be checked, keep the previous result."""
-        names, errors = await self.get_names(), list[PrometheusError]()
+        names = await self.get_names()
+        errors = list[PrometheusError]()
         candidates = list(self._find_candidates(key, names, errors))
         found = await self._find_definitions(key, candidates, errors)
         has_fallback = ("custom" if key.resource else "external") in self.with_fallback
@@ -200,7 +202,8 @@ class Catalog:
                 if item.rule.series_name
             ]
             found = await self._find_definitions(key, [item for item in anywhere if item not in candidates], errors)
-        previous, definition = self._lookups.get(key), None
+        previous = self._lookups.get(key)
+        definition = None
         if found:
             shadowed = dict.fromkeys(item.series for item in found if item.series != found[0].series)
             definition = msgspec.structs.replace(found[0], shadowed=tuple(shadowed)[:_CANDIDATES_MAX])

@@ -84,7 +84,8 @@ class PrometheusMetricsClient:
         if isinstance(found, MetricNotFound):
             return MetricNotFound(found.message, lookup_error=found.message)
         definition, resource, name = found
-        matchers, line = _build_matchers(definition, query), definition.rule.line
+        matchers = _build_matchers(definition, query)
+        line = definition.rule.line
         if resource is None:
             if (reading := build_external_reading(*await self._run_rule(definition, matchers, (), ()))) is None:
                 raise _build_result_error(line, f"NaN or infinity for a series of {query.metric.name}", "number")
@@ -141,10 +142,12 @@ class PrometheusMetricsClient:
             ApiError: API discovery failed.
             QueryError: The described object is invalid.
         """
-        metric, is_external = query.metric.name, isinstance(query, ExternalQuery)
+        metric = query.metric.name
+        is_external = isinstance(query, ExternalQuery)
         rules = self.catalog.rules.external if is_external else self.catalog.rules.custom
         has_fallback = ("external" if is_external else "custom") in self.catalog.with_fallback
-        resource, name = PODS if isinstance(query, PodsQuery) else None, ""
+        resource = PODS if isinstance(query, PodsQuery) else None
+        name = ""
         if has_fallback and not any(rule.may_provide(metric) for rule in rules):
             # The next source must work even if API discovery has never succeeded.
             hint = self.catalog.explain_missing(metric, is_external=is_external)
@@ -248,7 +251,8 @@ def render_history_query(
 
 def _build_matchers(definition: MetricDefinition, query: NamedQuery) -> Matchers:
     """Return the matchers for the metric's selector and the HPA's namespace, which only an external rule can omit."""
-    rule, label = definition.rule, ""
+    rule = definition.rule
+    label = ""
     if isinstance(query, ExternalQuery) and (problem := rule.check_external()):
         raise QueryError(problem)
     if rule.mapping.namespaced or not isinstance(query, ExternalQuery):

@@ -87,7 +87,8 @@ def translate(text: str) -> tuple[str, list[str]]:
 
 
 def _translate_atoms(token: re.Match[str], flags: set[str]) -> Iterator[str]:
-    text, scope = token[0], "(?i:{})" if "i" in flags else "{}"
+    text = token[0]
+    scope = "(?i:{})" if "i" in flags else "{}"
     if token["quoted"] is not None:
         yield from (scope.format(_translate_character(character)) for character in token["quoted"])
     elif text in ("[", ")", "\\"):

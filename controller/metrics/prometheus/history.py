@@ -58,7 +58,8 @@ class LoadHistory:
 
     async def build_query(self, autoscaler: Autoscaler, metric: MetricSpec, annotation: Queries) -> ScopedQuery:
         """Build the query from cAdvisor's series, the query annotation or a rule, or raise `PrometheusError`."""
-        namespace, pods = autoscaler.namespace, build_pod_name_pattern(autoscaler.spec.target)
+        namespace = autoscaler.namespace
+        pods = build_pod_name_pattern(autoscaler.spec.target)
         if isinstance(metric, ResourceMetric | ContainerResourceMetric) and metric.name in _USAGE:
             container = '!~"|POD"' if isinstance(metric, ResourceMetric) else f"={quote_string(metric.container)}"
             return ScopedQuery(f"sum({_select_usage(autoscaler, metric.name, container)})", Scope(namespace))
@@ -106,7 +107,8 @@ def build_container_query(autoscaler: Autoscaler, container: str) -> ScopedQuery
 
 def build_replicas_query(autoscaler: Autoscaler) -> ScopedQuery:
     """Build the query for the replica count from kube-state-metrics, preferring the HPA's series to its target's."""
-    namespace, target = quote_string(autoscaler.namespace), autoscaler.spec.target
+    namespace = quote_string(autoscaler.namespace)
+    target = autoscaler.spec.target
     sources = [("horizontalpodautoscaler", "status_current_replicas", autoscaler.name)]
     if target.kind in ("Deployment", "StatefulSet", "ReplicaSet"):
         sources.append((target.kind.lower(), "status_replicas", target.name))

@@ -48,7 +48,8 @@ class MetricList(msgspec.Struct):
 
 async def list_metrics(catalog: Catalog, *, is_external: bool) -> MetricList:
     """List the custom or the external metrics. Raise ApiError if API discovery has never succeeded."""
-    lister, names = _Lister(catalog, is_external=is_external), await catalog.get_names()
+    lister = _Lister(catalog, is_external=is_external)
+    names = await catalog.get_names()
     result = lister.result
     for rule in reversed(catalog.rules.external if is_external else catalog.rules.custom):
         if len(result.items) >= LISTED_MAX:
@@ -58,7 +59,8 @@ async def list_metrics(catalog: Catalog, *, is_external: bool) -> MetricList:
             result.unused[rule.line] = await lister.add(rule, names)
         except PrometheusError as error:
             catalog.logger.report("failed to list metrics", str(error), error.cause, seriesQuery=rule.series_query)
-            result.unused[rule.line], result.has_failed = str(error), True
+            result.unused[rule.line] = str(error)
+            result.has_failed = True
     used = {item.rule_line for item in result.items}
     result.unused = {line: reason for line, reason in sorted(result.unused.items()) if line not in used}
     return result
@@ -106,7 +108,8 @@ class _Lister:
 
     async def _add_series(self, rule: DiscoveryRule, resource: GroupResource | None, names: list[str]) -> bool:
         """Add the series that the rule accepts, and return whether there are any."""
-        has_metric, items = False, self.result.items
+        has_metric = False
+        items = self.result.items
         for index, series in enumerate(sorted(names, reverse=True), 1):
             if index % NAMES_PER_ITERATION == 0:
                 await asyncio.sleep(0)

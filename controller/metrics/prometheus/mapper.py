@@ -82,7 +82,8 @@ class ResourceMapper:
 
     async def _read(self) -> tuple[ResourceNames, float]:
         """Return the names and their TTL, which is short if any API group failed."""
-        core, groups = await get_core_versions(self._client), await get_groups(self._client)
+        core = await get_core_versions(self._client)
+        groups = await get_groups(self._client)
         versions = [("", version) for version in core]
         versions += [(group.name, version) for group in groups for version in group.preferred_first]
         # Limit the requests here, because time in the client's queue would count towards their timeout.
@@ -94,7 +95,8 @@ class ResourceMapper:
 
     async def _list(self, group: str, version: str, semaphore: asyncio.Semaphore) -> list[ResourceName]:
         """Return the resources of a group version. If discovery fails, return its last known resources."""
-        key, path = (group, version), group_version_path(group, version)
+        key = (group, version)
+        path = group_version_path(group, version)
         try:
             async with semaphore:
                 entries = await get_resources(self._client, path)

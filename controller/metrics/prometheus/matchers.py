@@ -86,7 +86,8 @@ class Matchers:
     def find_ignored(self, template: Template, promql: str) -> dict[str, str]:
         """Return the matchers that a rendered query does not contain, by role."""
         ignored = {}
-        compact, reads_values = promql.replace(" ", "").replace("'", '"'), "LabelValuesByName" in template.text
+        compact = promql.replace(" ", "").replace("'", '"')
+        reads_values = "LabelValuesByName" in template.text
         for role, matchers in self._by_role.items():
             used = [text for text, _ in matchers if text in compact or text.replace("=", "=~", 1) in compact]
             absent = [text for text, value in matchers if text not in used and not (reads_values and value in promql)]

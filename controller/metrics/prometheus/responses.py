@@ -261,7 +261,8 @@ def _extract_data(status: int, body: bytes) -> msgspec.Raw:
 def _to_point(raw: _VectorElement, labels: Sequence[str], *, nan_as_zero: bool) -> VectorPoint:
     if raw.value is not None:
         at_s, text = raw.value
-        value_milli, is_infinite = _to_milli(text), "Inf" in text
+        value_milli = _to_milli(text)
+        is_infinite = "Inf" in text
         if value_milli is None and nan_as_zero and not is_infinite:
             value_milli = 0
         return VectorPoint(

@@ -273,7 +273,8 @@ class _Reader:
         return (found or documents)[0]
 
     def rules(self, node: yaml.Node) -> AdapterRules:
-        defaults, keys = None, get_entries(node).keys()
+        defaults = None
+        keys = get_entries(node).keys()
         sections = "rules", "externalRules", "resourceRules"
         if keys & HELM_KEYS and not keys & CONFIG_KEYS:
             fields = self.fields(node, HELM_KEYS)

@@ -121,7 +121,8 @@ class PrometheusServer:
             PrometheusError: The request failed or the response is unusable.
         """
         params = {"match[]": selector, "start": f"{start_s:.3f}"}
-        endpoint, permit = f"label/{label}/values" if label else "labels", self._listings.permit((selector, label))
+        endpoint = f"label/{label}/values" if label else "labels"
+        permit = self._listings.permit((selector, label))
         status, body = await self._request(endpoint, params, NAMES_BYTES_MAX, permit, paced=True, may_cut=True)
         is_cut = len(body) > NAMES_BYTES_MAX
         return decode_names(status, body, is_cut=is_cut), not is_cut

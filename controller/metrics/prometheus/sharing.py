@@ -56,7 +56,8 @@ def widen_query(query: ScopedQuery, names: Sequence[str]) -> ScopedQuery | None:
     """
     if query.scope.rule_line is None or not query.labels or not names:
         return None
-    label, text = query.labels[0], query.text
+    label = query.labels[0]
+    text = query.text
     any_object = format_any_object(label)
     if any_object in text:
         return None  # The proof could not tell this matcher from the replaced ones.
@@ -98,7 +99,8 @@ class SharedQueries:
         group = self._groups.setdefault(hash(widened), _Group(names[0], now_s))
         if now_s - group.last_read_s < self._ttl_s and group.last_name not in names:
             group.wanted_until_s = now_s + DEMAND_PERIODS * self._period_s
-        group.last_name, group.last_read_s = names[0], now_s
+        group.last_name = names[0]
+        group.last_read_s = now_s
         if not group.paused_until_s <= now_s < group.wanted_until_s or not can_share(widened):
             return None
         if not self._cache.is_available(widened):

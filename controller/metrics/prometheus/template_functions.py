@@ -40,7 +40,8 @@ def check_call(function: str, arguments: Sequence[Value], piped: int) -> None:
         ValueError: A printf format does not match its arguments.
     """
     signature = inspect.getfullargspec(FUNCTIONS[function])
-    minimum, count = len(signature.args), len(arguments) + piped
+    minimum = len(signature.args)
+    count = len(arguments) + piped
     if count < minimum or (count > minimum and not signature.varargs):
         wanted = f"{minimum} or more" if signature.varargs else f"{minimum}"
         raise TypeError(f"wrong number of arguments: expected {wanted}, got {count}")

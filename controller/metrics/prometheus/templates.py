@@ -81,10 +81,12 @@ def split_actions(text: str) -> Iterator[str | Action]:
     Raises:
         TemplateError: An action is not closed.
     """
-    position, trim = 0, False
+    position = 0
+    trim = False
     for matched in _ACTION.finditer(text):
         yield _text(text, position, matched.start(), trim_left=trim, trim_right=matched["left"] is not None)
-        position, trim = matched.end(), matched["right"] is not None
+        position = matched.end()
+        trim = matched["right"] is not None
         body = matched["body"].strip(_SPACE)
         if not (body.startswith("/*") and body.endswith("*/")):
             yield _action(body, text.count("\n", 0, matched.start()))
@@ -230,7 +232,8 @@ class _Parser:
                 else_body, closing = self._body()
             elif (inner := _action(closing.text, closing.line)).keyword == action.keyword == "if":
                 # One `end` closes the whole chain, and the innermost block consumes it.
-                else_body, closing = [self._block(inner)], Action("end", "", self._line)
+                else_body = [self._block(inner)]
+                closing = Action("end", "", self._line)
             else:
                 raise self._error(f"'else {closing.text}' is not supported")
         if closing is None:
@@ -389,7 +392,8 @@ def _run(nodes: list[Any], dot: Value, variables: dict[str, Value], parts: list[
 
 
 def _run_block(block: Block, dot: Value, variables: dict[str, Value], parts: list[str]) -> None:
-    value, declared = _evaluate(block.pipeline, dot, variables), block.pipeline.declared
+    value = _evaluate(block.pipeline, dot, variables)
+    declared = block.pipeline.declared
     if block.keyword != "range":
         if declared:
             variables[declared[0]] = value

@@ -94,7 +94,8 @@ def _list_requests(
 
 
 def _get_key(namespace: str, item: NamedQuery | PodsMetric | ObjectMetric | ExternalMetric) -> _Key:
-    name, selector = item.metric.name, item.metric.parse_selector().text
+    name = item.metric.name
+    selector = item.metric.parse_selector().text
     if isinstance(item, ExternalQuery | ExternalMetric):
         return namespace, "external", selector, name.lower()  # client-go sends this name in lower case.
     if isinstance(item, ObjectQuery | ObjectMetric):

@@ -63,7 +63,8 @@ def _get_versions(family: Family) -> list[str]:
 
 def _encode_resource_lists(family: Family, names: Iterable[str]) -> dict[str, bytes]:
     """Encode the first names that fit, for each group version. A custom metric is named `RESOURCE/METRIC`."""
-    entries, size_bytes = {}, 0
+    entries = {}
+    size_bytes = 0
     for name in names:
         entry = {"name": name, "singularName": "", "namespaced": not name.startswith("namespaces/")}
         encoded = msgspec.json.encode(entry | {"kind": LIST_KINDS[family], "verbs": ["get"]})

@@ -89,7 +89,8 @@ class MetricsProvider:
         return await self._get_object(info, metric)
 
     async def _get_pods(self, info: RequestInfo, metric: MetricIdentifier, selector: Selector) -> Document:
-        namespace, store = info.namespace, self._informers.pods
+        namespace = info.namespace
+        store = self._informers.pods
         if not self._informers.is_fresh(namespace):
             raise MetricsApiError(HTTPStatus.SERVICE_UNAVAILABLE, "the pod cache of hpa-controller is not up to date")
         await self._pacer.wait(store.count_checks(namespace, selector) / CHECKS_PER_SAMPLE)
@@ -107,7 +108,8 @@ class MetricsProvider:
 
     async def _get_object(self, info: RequestInfo, metric: MetricIdentifier) -> Document:
         kind, resource = described = await self._find_kind(info) if info.name else _NAMESPACES
-        name, api_version = info.name or info.namespace, f"{resource.group}/{resource.version}".removeprefix("/")
+        name = info.name or info.namespace
+        api_version = f"{resource.group}/{resource.version}".removeprefix("/")
         query = ObjectQuery(info.namespace, metric, Reference(api_version=api_version, kind=kind, name=name))
         reading = await self._read(query, ObjectReading)
         values = {name: (reading.value_milli, reading.timestamp_ns)}

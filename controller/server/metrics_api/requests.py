@@ -63,7 +63,8 @@ class RequestInfo(msgspec.Struct, frozen=True):
 def parse_path(path: str, families: Collection[Family]) -> RequestInfo:
     """Parse a decoded URL path. Raise MetricsApiError unless it is a request for one of the served families."""
     segments = path.strip("/").split("/")
-    group_version, rest = "/".join(segments[1:3]), segments[3:]
+    group_version = "/".join(segments[1:3])
+    rest = segments[3:]
     served = {api.family for api in METRICS_APIS if group_version in api.versions}
     family = next((family for family in families if family in served), None)
     if segments[0] != "apis" or family is None or not all(segments) or not path.isprintable():
@@ -94,7 +95,8 @@ def parse_selector(parameters: Mapping[str, str], name: str) -> Selector:
 def parse_metric(info: RequestInfo, parameters: Mapping[str, str]) -> MetricIdentifier:
     """Return the metric as an HPA would name it. Raise MetricsApiError if an HPA could not express its selector."""
     name = "labelSelector" if info.family == "external" else "metricLabelSelector"
-    labels, expressions = [], []
+    labels = []
+    expressions = []
     for requirement in parse_selector(parameters, name).requirements:
         if requirement.operator == "=":
             labels.append((requirement.key, requirement.values[0]))

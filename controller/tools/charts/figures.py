@@ -179,7 +179,8 @@ def _build_metric_panels(points: Sequence[Point]) -> Iterator[_Panel]:
         values: list[float | None] = [None] * len(points)
         bands: list[tuple[int, float, float, float]] = []
         for position, metric in found.items():
-            values[position], target = (metric.value or 0) / divisor, (metric.target or 0) / divisor
+            values[position] = (metric.value or 0) / divisor
+            target = (metric.target or 0) / divisor
             if tolerance := points[position].tolerance:
                 band = (target * max(0, 1 - tolerance.down), target * (1 + tolerance.up), target)
                 if not bands or bands[-1][1:] != band:
@@ -207,7 +208,8 @@ def _stack(times_ms: Sequence[int], panels: Sequence[_Panel], *, elapsed: bool) 
     layout: dict[str, Any] = {"height": total + 90, "hovermode": "x unified", "annotations": []}
     data = []
     for number, ((title, traces), height) in enumerate(zip(panels, heights, strict=True), 1):
-        suffix, top = str(number) if number > 1 else "", top - _TITLE_PX
+        suffix = str(number) if number > 1 else ""
+        top = top - _TITLE_PX
         domain = [(top - height) / total, top / total]
         layout[f"yaxis{suffix}"] = _AXIS | {"domain": domain, "rangemode": "tozero", "fixedrange": True}
         layout["xaxis"] = time_axis | {"anchor": f"y{suffix}", "spikethickness": -2, "spikecolor": "--muted"}

@@ -128,7 +128,8 @@ class ShardedClient(ControllerClient):
         url = URL(path)
         if url.path not in (TOP_PATH, shadow.PATH) or url.query.get("namespace"):
             return await self._route(url).get(path)
-        bodies, errors = [], []
+        bodies = []
+        errors = []
         for result in await asyncio.gather(*(shard.get(path) for shard in self.shards), return_exceptions=True):
             if isinstance(result, UnreachableError):
                 errors.append(str(result))
@@ -175,10 +176,12 @@ async def connect_controller(
         UnreachableError: The controller cannot be found.
         ConfigurationError: There is no usable kubeconfig.
     """
-    address, namespace = location.address, ""
+    address = location.address
+    namespace = ""
     with suppress(ConfigurationError):  # An address needs no kubeconfig. Otherwise, `connect_cluster` raises the error.
         config = load(location.kubeconfig or None, environment=os.environ, context=location.context or None)
-        address, namespace = address or config.introspection_address, config.namespace
+        address = address or config.introspection_address
+        namespace = config.namespace
     if address:
         async with aiohttp.ClientSession(
             f"http://{address}",

@@ -41,7 +41,8 @@ def find_last_write_ns(snapshot: Snapshot, keys: Collection[str], *, is_own_runn
 
 def describe_outdated(record: SyncRecord) -> str:
     """Describe a difference between a local sync and the stored status that any controller would write at once."""
-    hpa, fresh = record.autoscaler, record.result.status
+    hpa = record.autoscaler
+    fresh = record.result.status
     if not hpa.status.conditions or record.decision.replicas is None:
         return ""
     if record.decision.replicas == 0:  # Averages over zero replicas are undefined.
@@ -67,7 +68,9 @@ async def judge_by_leases(
     client: RestClient, location: ControllerLocation, snapshot: Snapshot, keys: Collection[str]
 ) -> tuple[Mapping[str, str], Mapping[str, str]]:
     """Return the HPAs that no controller syncs, and those for which that is unknown, each with the reason."""
-    built_in, own, now_ns = LeaseInfo(), LeaseInfo(), snapshot.now_ns or 0
+    built_in = LeaseInfo()
+    own = LeaseInfo()
+    now_ns = snapshot.now_ns or 0
     with suppress(ApiError):
         built_in = await find_lease(client, _BUILT_IN)
     with suppress(ApiError, UnreachableError):
@@ -76,7 +79,8 @@ async def judge_by_leases(
     since_ns = built_in.acquired_ns if built_in.is_held(now_ns) else 0
     if 0 < since_ns <= find_last_write_ns(snapshot, keys, is_own_running=False) + NANOSECONDS:
         return {}, {}
-    unsynced, unknown = {}, {}
+    unsynced = {}
+    unknown = {}
     for key in keys:
         manager, written_ns = snapshot.status_writes.get(key, ("", 0))
         if key in snapshot.unreached and own.is_held(now_ns):

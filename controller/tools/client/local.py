@@ -73,7 +73,8 @@ class LocalClient(ControllerClient):
     ) -> None:
         """Create the client. `flags` are those of `build_settings`."""
         super().__init__(f"API server {connection.config.server}", None, connection, None)
-        self._client, self.flags = client, flags
+        self._client = client
+        self.flags = flags
         self.fallback = fallback
         unused = [f"hpa-controller was not used: {fallback.reason}"] if fallback.reason else []
         self._notes = (_ESTIMATE.format(other="all other " if flags else "all "), *unused)
@@ -121,16 +122,19 @@ class LocalClient(ControllerClient):
 
     async def _read_history(self, namespace: str, name: str, query: HistoryQuery) -> ExplainResponse | ErrorResponse:
         """Answer from the Events alone, which the built-in controller also writes."""
-        reader, key = ClusterReader(self._client, namespace), f"{namespace}/{name}"
+        reader = ClusterReader(self._client, namespace)
+        key = f"{namespace}/{name}"
         history = HpaHistory(SyncLog(), key, *await reader.read_events(name))
         found = await reader.read_hpas(name)
         if not (found or history.notable):
             return ErrorResponse(f"HPA {key} not found")
-        report, problem = history.query(query, SystemClock().now().wall_ns), "" if found else f"HPA {key} not found"
+        report = history.query(query, SystemClock().now().wall_ns)
+        problem = "" if found else f"HPA {key} not found"
         return ExplainResponse(key, (), __version__, problem, self._notes[1:], report)
 
     async def _explain(self, namespace: str, name: str, *, detailed: bool) -> ExplainResponse | ErrorResponse:
-        reader, key = ClusterReader(self._client, namespace), f"{namespace}/{name}"
+        reader = ClusterReader(self._client, namespace)
+        key = f"{namespace}/{name}"
         snapshot = self.mark_unreached(await reader.add_reports(await reader.read_snapshot()))
         syncs = await sync_locally(reader, snapshot, self.flags, name)
         if problem := Availability(syncs.hpas.get, None).check_hpa(key):
@@ -186,7 +190,10 @@ async def sync_locally(
         raise reader.pods_error
     settings = build_settings(flags, await ServerInfoReader(reader.client).version())
     syncs.gates = settings.gates
-    pods, index, clock, limit = PodStore(), SelectorIndex(), SystemClock(), asyncio.Semaphore(_CONCURRENCY)
+    pods = PodStore()
+    index = SelectorIndex()
+    clock = SystemClock()
+    limit = asyncio.Semaphore(_CONCURRENCY)
     scales: dict[str, Scale | ScaleFailure] = {}
     # Detecting an ambiguous selector needs the scales of the other HPAs too.
     for hpa in snapshot.hpas:
@@ -249,7 +256,8 @@ def _replace_failed_readings(
 
     The `view` role excludes custom and external metrics, and an hpa-controller that `is_unreached` has other sources.
     """
-    readings, notes = list(observation.readings), []
+    readings = list(observation.readings)
+    notes = []
     for index, reading in enumerate(readings):
         if (
             isinstance(reading, ReadFailure)
@@ -271,7 +279,8 @@ def _read_status(metric: MetricSpec, index: int, observation: Observation, wall_
     identity = metric_type(metric), getattr(metric, "metric", None), getattr(metric, "name", "")
     if amount is None or (entry.type, entry.metric, entry.resource) != identity:
         return None
-    milli, names = amount.milli(), tuple(pod.name for pod in observation.pods)
+    milli = amount.milli()
+    names = tuple(pod.name for pod in observation.pods)
     total = milli * (status.replicas_current if entry.average_value else 1)
     if entry.average_value and total % 1000 < status.replicas_current:
         total -= total % 1000  # The status rounds the average up, and that excess could add a replica.

@@ -161,7 +161,8 @@ async def find_namespaces(client: RestClient) -> list[str]:
 
 async def _read_bound_namespaces(client: RestClient) -> set[str] | None:
     """Return the namespaces that the chart's ClusterRoleBindings name, or None if the user may not list them."""
-    path, query = path_of("apis", "rbac.authorization.k8s.io", "v1", "clusterrolebindings"), {"labelSelector": _PART_OF}
+    path = path_of("apis", "rbac.authorization.k8s.io", "v1", "clusterrolebindings")
+    query = {"labelSelector": _PART_OF}
     try:
         body = await client.get(path, RequestClass.DISCOVERY, query=query)
     except (AuthError, NotFound) as error:
@@ -173,7 +174,8 @@ async def _read_bound_namespaces(client: RestClient) -> set[str] | None:
 
 async def _list_installed(client: RestClient, resource: str, namespace: str, **selectors: str) -> list[bytes]:
     """List a resource in `namespace`, or else in each of `find_namespaces` that the user may read. Raises ApiError."""
-    bodies, denial = [], None
+    bodies = []
+    denial = None
     for name in [namespace] if namespace else await find_namespaces(client):
         try:
             bodies.append(await client.call(Collection(resource, name).list(**selectors), RequestClass.DISCOVERY))
@@ -188,7 +190,8 @@ async def _list_installed(client: RestClient, resource: str, namespace: str, **s
 async def read_installed_rules(client: RestClient, location: ControllerLocation) -> tuple[str, str] | None:
     """Return the text of the installed controller's Prometheus rules and their ConfigMap, or None. Raises ApiError."""
     for pod in await _list_pods(client, location.lease_namespace):
-        namespace, found = pod.metadata.namespace, _RULES_FILE.search(_get_command_line(pod))
+        namespace = pod.metadata.namespace
+        found = _RULES_FILE.search(_get_command_line(pod))
         for volume in pod.spec.volumes:
             if found and volume.name == found[1] and volume.config_map:
                 path = path_of("api", "v1", "namespaces", namespace, "configmaps", volume.config_map.name)
@@ -227,7 +230,8 @@ def _get_command_line(pod: _ControllerPod) -> str:
 
 
 async def _find_holder_port(client: RestClient, location: ControllerLocation, lease: LeaseInfo) -> PodPort:
-    identity, namespace = lease.identity, lease.namespace
+    identity = lease.identity
+    namespace = lease.namespace
     # The identity is NAME_uuid, where NAME is the pod's name or its hostname.
     name = identity.rpartition("_")[0] or identity
     try:
@@ -250,7 +254,8 @@ async def find_lease(client: RestClient, location: ControllerLocation) -> LeaseI
         UnreachableError: Several namespaces have a matching Lease.
         ApiError: The request failed.
     """
-    name, namespace = location.lease_name, location.lease_namespace
+    name = location.lease_name
+    namespace = location.lease_namespace
     bodies = await _list_installed(client, "leases", namespace, field_selector=f"metadata.name={name}")
     items = [item for body in bodies for item in decode_response(body, _List[_ControllerLease], RESPONSE).items or ()]
     leases = [await _describe_lease(client, item) for item in items if item.metadata.name == name]
@@ -269,7 +274,10 @@ async def find_lease(client: RestClient, location: ControllerLocation) -> LeaseI
 
 async def _describe_lease(client: RestClient, lease: _ControllerLease) -> LeaseInfo:
     """Convert a Lease. Shards never release the main Lease, so it counts as held only while a shard's Lease is held."""
-    metadata, identity, renewed_ns, acquired_ns = lease.metadata, lease.spec.holder_identity or "", 0, 0
+    metadata = lease.metadata
+    identity = lease.spec.holder_identity or ""
+    renewed_ns = 0
+    acquired_ns = 0
     with suppress(ValueError):
         renewed_ns = parse_rfc3339(lease.spec.renew_time or "")
         acquired_ns = parse_rfc3339(lease.spec.acquire_time or "")
@@ -299,7 +307,8 @@ async def _find_pod_by_hostname(client: RestClient, host: str, lease_namespace: 
 
 def _list_host_names(pod: _ControllerPod) -> set[str]:
     """Return the names by which a pod may appear in a Lease. A node's hostname may lack the domain of its name."""
-    name, node = pod.metadata.name, pod.spec.node_name
+    name = pod.metadata.name
+    node = pod.spec.node_name
     return {name, node, node.partition(".")[0]} if pod.spec.host_network else {name, name[:_HOST_NAME_MAX].rstrip("-.")}
 
 

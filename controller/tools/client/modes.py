@@ -148,7 +148,8 @@ def apply_command(command: str, before: Mapping[str, str], namespaces: Sequence[
         is_frozen = data.get(key, "").strip() == "freeze"
         match command:
             case "freeze" if not is_frozen:
-                data[_PREVIOUS + key], data[key] = data.get(key, ""), "freeze"
+                data[_PREVIOUS + key] = data.get(key, "")
+                data[key] = "freeze"
             case "unfreeze" if is_frozen:
                 del data[key]
                 if previous := data.pop(_PREVIOUS + key, ""):

@@ -118,7 +118,8 @@ async def _read_data_channel(
     socket: aiohttp.ClientWebSocketResponse, target: PodPort, idle_timeout_s: float | None
 ) -> AsyncIterator[bytes]:
     """Yield data until the socket closes. Raise a message on the error channel as ServerFailure."""
-    skip_bytes, errors = _PORT_BYTES, b""
+    skip_bytes = _PORT_BYTES
+    errors = b""
     while True:
         try:
             message = await socket.receive(idle_timeout_s)
@@ -128,7 +129,8 @@ async def _read_data_channel(
             return
         if message.type is not aiohttp.WSMsgType.BINARY:
             raise ServerFailure(f"{target}: the port-forward failed: {message.data}", 0)
-        channel, data = message.data[:1], message.data[1:]
+        channel = message.data[:1]
+        data = message.data[1:]
         if channel == _ERROR_CHANNEL:
             errors += data
             if len(errors) > _PORT_BYTES:

@@ -79,12 +79,15 @@ async def open_prometheus(
         UsageError: Several Services fit.
     """
     sources = cluster.sources or Sources()
-    settings, origin = given, ""
+    settings = given
+    origin = ""
     if settings is None and sources.prometheus_url:
         settings = ServerSettings(sources.prometheus_url, headers=sources.tenant_headers, timeout_s=_TIMEOUT_S)
-        settings, origin = replace(settings, nan_as_zero=sources.nan_as_zero), "the installation's"
+        settings = replace(settings, nan_as_zero=sources.nan_as_zero)
+        origin = "the installation's"
     elif settings is None:
-        settings, origin = ServerSettings(await _discover(cluster), timeout_s=_TIMEOUT_S), "found in the cluster"
+        settings = ServerSettings(await _discover(cluster), timeout_s=_TIMEOUT_S)
+        origin = "found in the cluster"
     if origin:
         report(f"using Prometheus at {settings.url} ({origin}); to choose another, {_HINT}")
     url = URL(settings.url)
@@ -151,7 +154,10 @@ class _Tunnel:
     """Forwards requests to a Service: by a port-forward, which no firewall blocks, or else by the service proxy."""
 
     def __init__(self, cluster: ClusterAccess, service: Any, url: URL, headers: Sequence[tuple[str, str]]) -> None:
-        self._cluster, self._service, self._url, self._headers = cluster, service, url, headers
+        self._cluster = cluster
+        self._service = service
+        self._url = url
+        self._headers = headers
         self._name, self._namespace = (get_field(service, f"metadata.{key}", str) for key in ("name", "namespace"))
         self._pod: port_forward.PodPort | None = None
         self._prefix = f"/{secrets.token_hex(16)}"  # Other users of this machine can reach the port too.
@@ -191,7 +197,8 @@ class _Tunnel:
         failure = f"Service {self._namespace}/{self._name} has no ready pod that you can reach"
         if self._pod is not None:
             try:
-                connection, target = self._cluster.connection, f"{path}?{urlencode(query)}"
+                connection = self._cluster.connection
+                target = f"{path}?{urlencode(query)}"
                 status, body = await port_forward.get(connection, self._pod, target, _TIMEOUT_S, self._headers)
                 return web.Response(status=status, body=body)
             except ApiError as error:
@@ -200,7 +207,8 @@ class _Tunnel:
             proxy = path_of("api", "v1", "namespaces", self._namespace, "services")
             proxy += f"/{self._url.scheme}:{self._name}:{self._url.port}/proxy{path}"
             with suppress(ApiError):
-                body, self._pod = await self._cluster.client.get(proxy, RequestClass.DISCOVERY, query=query), None
+                body = await self._cluster.client.get(proxy, RequestClass.DISCOVERY, query=query)
+                self._pod = None
                 return web.Response(body=body)
         return web.json_response(
             {"status": "error", "errorType": "unavailable", "error": f"{failure}; {_HINT}"}, status=502

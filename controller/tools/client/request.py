@@ -67,13 +67,17 @@ async def poll(
     Raises:
         ConfigurationError, UnreachableError, ResponseError: The first request failed.
     """
-    has_response, is_local, last_error, retries = False, True, "", STARTUP_RETRIES
+    has_response = False
+    is_local = True
+    last_error = ""
+    retries = STARTUP_RETRIES
     while True:
         try:
             async with AsyncExitStack() as stack:
                 controller, found, is_local = await _connect(stack, location, fetch, allow_local=is_local)
                 while True:
-                    has_response, last_error = True, ""
+                    has_response = True
+                    last_error = ""
                     yield found
                     if not watch:
                         return

@@ -80,7 +80,8 @@ async def review_hpa(
         PrometheusError: Prometheus failed.
         RulesError: The rules are invalid.
     """
-    autoscaler, review = Autoscaler(hpa.namespace, hpa.name, hpa.spec), Review()
+    autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec)
+    review = Review()
     rules = parse_rules(context.rules, "the rules") if context.rules else AdapterRules()
     # The algorithm evaluates no metric while the count is outside the limits.
     spec = replace(hpa.spec, replicas_min=1, replicas_max=max(1, workload.scale.replicas))
@@ -90,7 +91,8 @@ async def review_hpa(
     for index, metric in enumerate(hpa.spec.metrics):
         if not isinstance(metric, NamedMetric):
             continue
-        reading, reviewer = inputs.observation.readings[index], _MetricReviewer(context, hpa, workload, index, review)
+        reading = inputs.observation.readings[index]
+        reviewer = _MetricReviewer(context, hpa, workload, index, review)
         result = evaluation.results[index] if evaluation else None
         reviewer.proposed = result.replicas if isinstance(result, Proposal) else None
         trigger = re.fullmatch(r"s(\d+)-prometheus.*", metric.metric.name)
@@ -131,8 +133,14 @@ class _MetricReviewer:
         assert isinstance(metric, NamedMetric)  # noqa: S101  # The caller skips other metrics.
         if isinstance(metric, ObjectMetric) and metric.described.kind != "Namespace":
             workload = replace(workload, services=(*workload.services, metric.described.name))
-        self._context, self._resolver, self._hpa, self._workload = context, context.resolver, hpa, workload
-        self._index, self._metric, self._name, self._review = index, metric, metric.metric.name, review
+        self._context = context
+        self._resolver = context.resolver
+        self._hpa = hpa
+        self._workload = workload
+        self._index = index
+        self._metric = metric
+        self._name = metric.metric.name
+        self._review = review
         self._target = str(quantity.from_milli(get_effective_target(metric).amount or 1))
         self._is_trigger = False
         self._ignored: Sequence[Matcher] = ()
@@ -153,7 +161,8 @@ class _MetricReviewer:
 
     async def review_query(self, trace: QueryTrace, *, has_value: bool, measured: int = 0) -> None:
         """Review a query as it was sent."""
-        is_per_pod, query = isinstance(self._metric, PodsMetric), trace.promql
+        is_per_pod = isinstance(self._metric, PodsMetric)
+        query = trace.promql
         if ignored := trace.ignored.get("selector"):
             self._ignored = parse_series_selector(f"{{{ignored}}}")
         if not has_value:
@@ -186,7 +195,8 @@ class _MetricReviewer:
             if isinstance(self._metric, ExternalMetric)
             else (rules.custom, rules.external)
         )
-        selector, queries = self._metric.metric.parse_selector(), []
+        selector = self._metric.metric.parse_selector()
+        queries = []
         with suppress(QueryError):
             for rule, series in (*guess_series(own, self._name), *guess_series(other, self._name)):
                 queries.append(Matchers(UNRESTRICTED, selector).render(rule.template, series, ["pod"]).text)
@@ -220,21 +230,18 @@ class _MetricReviewer:
         """Report an average that is divided again, or a total that is not. Return whether there is a finding."""
         if isinstance(self._metric, PodsMetric):
             return False
-        is_value, shape = has_value_target(self._metric), check.shape
+        is_value = has_value_target(self._metric)
+        shape = check.shape
         if not is_value and (check.is_average or (check.is_average is None and shape.kind == "average")):
             result = "a ratio or quantile" if shape.kind == "ratio" else "an average"
             text = f"{self._name} is {result}, but its AverageValue target divides it by the replicas again"
-            remedy, goal = (
-                "use a Value target, or make the query return the total with sum()",
-                {"type": "Value", "value": self._target},
-            )
+            remedy = "use a Value target, or make the query return the total with sum()"
+            goal = {"type": "Value", "value": self._target}
             is_certain = bool(check.is_average)
         elif is_value and check.is_average is False and check.plans:
             text = f"{self._name} is a total, so its Value target multiplies the replicas in every sync"
-            remedy, goal = (
-                "use an AverageValue target: the amount that one replica can handle",
-                {"type": "AverageValue", "averageValue": self._target},
-            )
+            remedy = "use an AverageValue target: the amount that one replica can handle"
+            goal = {"type": "AverageValue", "averageValue": self._target}
             # More pods can drain a queue, but they do not lower the rate of incoming requests.
             is_certain = any(plan.is_counter or plan.selection.owner_label for _, plan in check.plans)
         else:
@@ -296,7 +303,8 @@ class _MetricReviewer:
         return plan, definition, await self._resolver.run(self._workload, definition, self._target)
 
     def _with_fix(self, finding: Finding, plan: Plan, definition: Definition, trial: Trial) -> Finding:
-        sources, selection = self._context.sources, plan.selection
+        sources = self._context.sources
+        selection = plan.selection
         text = "; ".join((finding.text, *selection.evidence[:1]))
         if not selection.owner_label and not isinstance(self._metric, ExternalMetric):
             labels = ", ".join(
@@ -314,10 +322,12 @@ class _MetricReviewer:
             return replace(
                 finding, text=text, remedy="; ".join(("change the trigger", *notes)), snippet=dump_yaml(fields)
             )
-        action, lines = "change the HPA", list(self._format_commands(definition))
+        action = "change the HPA"
+        lines = list(self._format_commands(definition))
         if definition.rule is not None:
             action, snippet = format_rule_steps(definition, sources, self._context.rules)
-            action, lines = f"{action}, then change the HPA", [snippet, *lines]
+            action = f"{action}, then change the HPA"
+            lines = [snippet, *lines]
             notes.append(definition.describe_readers())
         if sources and (obstacle := find_obstacle(definition, sources, is_other_active=self._context.is_other_active)):
             notes.append(obstacle)

@@ -39,17 +39,16 @@ async def add_reviews(
     if not hpas:
         return snapshot
     cluster = await read_installation(location, cluster.connection, cluster.client)
-    sources, rows = cluster.sources, snapshot.rows or {}
+    sources = cluster.sources
+    rows = snapshot.rows or {}
     rules = (sources.rules if sources else "") or await _read_adapter_rules(cluster, snapshot)
     triggers = {hpa.key: await _read_triggers(cluster, hpa) for hpa in hpas}
     if not (server or rules or (sources and sources.prometheus_url)):
         hpas = [hpa for hpa in hpas if any(triggers[hpa.key]) or get_queries(hpa.metadata).by_metric]
     hpas.sort(key=lambda hpa: not (hpa.key in rows and rows[hpa.key].error))
     reviews: dict[str, Review] = {}
-    problems, limit = (
-        [f"the limit is {REVIEWED_MAX} per run"] * (len(hpas) > REVIEWED_MAX),
-        asyncio.Semaphore(_CONCURRENCY),
-    )
+    problems = [f"the limit is {REVIEWED_MAX} per run"] * (len(hpas) > REVIEWED_MAX)
+    limit = asyncio.Semaphore(_CONCURRENCY)
 
     async def review(context: Context, hpa: HorizontalPodAutoscaler) -> None:
         try:

@@ -80,7 +80,9 @@ async def open_catalog(
     rules: AdapterRules, settings: ServerSettings, age_max_s: float, location: ControllerLocation
 ) -> AsyncIterator[tuple[Catalog, list[str]]]:
     """Yield a catalog that looks back `age_max_s`, and its limitations. Raise PrometheusError if it is unreachable."""
-    time_s, server, notes = asyncio.get_running_loop().time, PrometheusServer(settings), []
+    time_s = asyncio.get_running_loop().time
+    server = PrometheusServer(settings)
+    notes = []
 
     async def get_names() -> ResourceNames:
         return names
@@ -103,7 +105,8 @@ async def open_catalog(
 
 async def render_rule(catalog: Catalog, query: NamedQuery, pod_pattern: str) -> ScopedQuery | None:
     """Return the query for a metric's history, or None if no rule provides it. Raise PrometheusError on failure."""
-    resource, name = PODS if isinstance(query, PodsQuery) else None, ""
+    resource = PODS if isinstance(query, PodsQuery) else None
+    name = ""
     if isinstance(query, ObjectQuery):
         wanted = GroupResource(query.described.api_version.rpartition("/")[0], query.described.kind)
         resource = (await catalog.get_names()).find(wanted) or wanted
@@ -168,7 +171,8 @@ async def evaluate_hpa(
     client: RestClient, hpa: HorizontalPodAutoscaler, rules: AdapterRules, settings: SourceSettings
 ) -> EvaluatedHPA:
     """Read every metric, even if a sync would skip them. Raises `ApiError` if the pods cannot be listed."""
-    discovery, clock = Discovery(client, asyncio.get_running_loop().time), SystemClock()
+    discovery = Discovery(client, asyncio.get_running_loop().time)
+    clock = SystemClock()
     scale = await ScaleClient(client, discovery).get(hpa.namespace, hpa.spec.target)
     result = EvaluatedHPA(hpa.key, [], [] if isinstance(scale, Scale) else [f"cannot find pods: {scale.message}"])
     selector = selectors.parse(scale.selector if isinstance(scale, Scale) else "")
@@ -180,7 +184,8 @@ async def evaluate_hpa(
     dependencies = Dependencies(
         client=client, discovery=discovery, clock=clock, pods=lambda *_: pods, period_s=0, monitor=PrometheusMonitor()
     )
-    autoscaler, router = Autoscaler(hpa.namespace, hpa.name, hpa.spec), build_metrics_router(settings, dependencies)
+    autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec)
+    router = build_metrics_router(settings, dependencies)
     queries = [build_query(autoscaler, metric, selector, get_queries(hpa.metadata)) for metric in autoscaler.metrics]
     try:
         readings = [query if isinstance(query, ReadFailure) else await router.read(query) for query in queries]
@@ -197,7 +202,8 @@ async def evaluate_hpa(
 
 
 def _summarize(inputs: SyncInputs, index: int, rules: AdapterRules) -> EvaluatedMetric:
-    metric, reading = inputs.autoscaler.metrics[index], inputs.observation.readings[index]
+    metric = inputs.autoscaler.metrics[index]
+    reading = inputs.observation.readings[index]
     lines = {trace.rule_line for trace in reading.queries}
     templates = [rule.template.text for rule in (*rules.custom, *rules.external) if rule.line in lines]
     findings = (*check_queries(inputs, index), *check_value(DecidedSync(inputs), index))

@@ -75,7 +75,8 @@ async def _collect_with_liveness(
     name: str,
     on_wait: Callable[[float], object],
 ) -> Snapshot:
-    reader, period_s = ClusterReader(cluster[1], namespace), location.builtin_flags.get("sync_period_s", PERIOD_S)
+    reader = ClusterReader(cluster[1], namespace)
+    period_s = location.builtin_flags.get("sync_period_s", PERIOD_S)
     snapshot, outdated = await _collect(location, cluster, reader, namespace, name)
     keys = _list_left_to_others(snapshot)
     written_ns = liveness.find_last_write_ns(snapshot, keys, is_own_running=snapshot.may_run)
@@ -140,7 +141,8 @@ async def _collect(
 
 def _list_withheld_scale_ups(snapshot: Snapshot) -> dict[str, str]:
     """Describe the HPAs in shadow mode that are above their target, but whose status does not show that."""
-    stored, outdated = {hpa.key: hpa.status for hpa in snapshot.hpas}, {}
+    stored = {hpa.key: hpa.status for hpa in snapshot.hpas}
+    outdated = {}
     for key, row in (snapshot.rows or {}).items():
         if (
             row.not_written == "shadow"
@@ -158,7 +160,9 @@ async def _add_controller_syncs(
     if top.partial:  # A standby replica may have outdated state.
         raise ResponseError(top.partial)
     rows = {f"{row.namespace}/{row.name}": row for row in sorted(top.rows, key=_rank) if name in ("", row.name)}
-    causes, readings, gaps = {}, {}, dict[str, Mapping[Link, str]]()
+    causes = {}
+    readings = {}
+    gaps = dict[str, Mapping[Link, str]]()
     for key in list(rows)[:_EXPLAINED_MAX]:
         with suppress(ResponseError, ValueError):  # Counted below.
             _, response = await get_json(controller, f"/explain/{key}?detail={DETAIL_CAUSES}", ExplainResponse)
@@ -187,9 +191,13 @@ async def _add_local_syncs(
     snapshot: Snapshot, local: LocalClient, reader: ClusterReader, name: str
 ) -> tuple[Snapshot, Mapping[str, str]]:
     syncs = await sync_locally(reader, snapshot, local.flags, name)
-    top, decided, gaps, outdated = local.build_top(syncs), {}, {}, {}
+    top = local.build_top(syncs)
+    decided = {}
+    gaps = {}
+    outdated = {}
     for key, record in syncs.records.items():
-        is_unreached, readings = key in snapshot.unreached, record.observation.readings
+        is_unreached = key in snapshot.unreached
+        readings = record.observation.readings
         is_hidden = is_denied(record) or (is_unreached and any(isinstance(item, ReadFailure) for item in readings))
         if not is_hidden:
             decided[key] = DecidedSync(record.inputs)

@@ -47,7 +47,9 @@ async def read_workload(cluster: ClusterAccess, namespace: str, target: Referenc
         raise CommandError(f"cannot read {target.kind} {namespace}/{target.name}: {scale.message}")
     if (selector := parse_selector(scale)) is None or not selector.requirements:
         raise CommandError(f"the scale of {target.kind} {namespace}/{target.name} has no valid pod selector")
-    pods, addresses, services = [], dict[str, str](), []
+    pods = []
+    addresses = dict[str, str]()
+    services = []
     async for body in list_objects(client, Collection("pods", namespace), label_selector=scale.selector):
         with suppress(DecodeError):
             pods.append(pod := decode_watched_pod(body)[0].pod)
@@ -75,7 +77,8 @@ async def open_resolver(
     `has_annotations` applies while the installation is unknown or has no Prometheus yet.
     """
     async with open_prometheus(cluster, given, report) as connection:
-        settings, sources = SourceSettings(prometheus=connection, query_annotations=has_annotations), cluster.sources
+        settings = SourceSettings(prometheus=connection, query_annotations=has_annotations)
+        sources = cluster.sources
         if sources is not None and sources.prometheus_url:
             policy = {"query_annotations": sources.query_annotations, "query_policy": sources.query_policy}
             settings = msgspec.structs.replace(settings, **policy)

@@ -37,7 +37,9 @@ class EvidenceCache:
     """Gathers evidence on request and in the background, so that a page never waits long for it."""
 
     def __init__(self, sync_log: SyncLog, client: RestClient | None, now: Callable[[], Now]) -> None:
-        self._sync_log, self._client, self._now = sync_log, client, now
+        self._sync_log = sync_log
+        self._client = client
+        self._now = now
         self._snapshot: Snapshot | None = None
         self._gathered_ns = 0
         self._task: asyncio.Task[None] | None = None
@@ -48,7 +50,8 @@ class EvidenceCache:
         The work is bounded, so `hpas` must start with the HPAs that most likely have a problem.
         """
         if self._task is not None and self._task.done():
-            task, self._task = self._task, None
+            task = self._task
+            self._task = None
             task.result()  # An unexpected error must not go unnoticed.
         age_ns = self._now().monotonic_ns - self._gathered_ns
         if age_ns > _AGE_MAX_NS:
@@ -96,7 +99,8 @@ async def _gather_evidence(
                 *map(probe, filter(None, recent.values())),
                 read_apis(),
             )
-    snapshot, reported = Snapshot(hpas, workloads=workloads, apis=apis, now_ns=now().wall_ns), {}
+    snapshot = Snapshot(hpas, workloads=workloads, apis=apis, now_ns=now().wall_ns)
+    reported = {}
     for hpa in hpas[:_REPLAYED_MAX]:
         if hpa.problem is None and (syncs := recent[hpa.key]):
             older = sync_log.get_older(hpa.key, syncs[0])

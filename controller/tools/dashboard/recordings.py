@@ -23,7 +23,8 @@ _CAPACITY_BYTES: Final = 512 * 1024 * 1024
 def load_recordings(paths: list[Path]) -> LocalSource:
     """Replay recordings. Unreadable files become notes; raise `RecordingError` if there is no sync at all."""
     autoscalers = Store[HorizontalPodAutoscaler](lambda hpa: hpa.key)
-    summaries, sync_log = SummaryStore(), SyncLog(capacity_bytes=_CAPACITY_BYTES)
+    summaries = SummaryStore()
+    sync_log = SyncLog(capacity_bytes=_CAPACITY_BYTES)
     notes: list[str] = []
     last_ns: dict[str, int] = {}
     skipped = 0
@@ -52,7 +53,9 @@ def load_recordings(paths: list[Path]) -> LocalSource:
 
 
 def _build_record(frame: Frame) -> SyncRecord:
-    inputs, hpa, decision = frame.inputs, frame.inputs.autoscaler, frame.syncs[0].decision
+    inputs = frame.inputs
+    hpa = frame.inputs.autoscaler
+    decision = frame.syncs[0].decision
     write = frame.write if decision.rescales else None
     result = conclude(hpa, inputs.observation.status, decision, write, inputs.now)
     blocked = BlockReason(cast("Any", frame.blocked), f"writes were blocked ({frame.blocked})")

@@ -81,10 +81,12 @@ def _get_zone_name(request: web.Request) -> str:
 async def _serve_page(template: str, read: _Reader, request: web.Request) -> web.StreamResponse:
     try:
         query, data = await read(request)
-        status, context = 200, {"query": query, "data": data, "zone": find_zone(_get_zone_name(request))}
+        status = 200
+        context = {"query": query, "data": data, "zone": find_zone(_get_zone_name(request))}
     except tuple(_ERRORS) as error:
         status, title = _ERRORS[type(error)]
-        template, context = "error.html", {"title": title, "message": str(error), "data": {"controllers": ()}}
+        template = "error.html"
+        context = {"title": title, "message": str(error), "data": {"controllers": ()}}
     text = await asyncio.to_thread(lambda: _templates.get_template(template).render(context))
     body = text.encode(errors="replace")  # File names may contain surrogates.
     return web.Response(status=status, body=body, content_type="text/html", headers={"Cache-Control": "no-store"})

@@ -113,7 +113,8 @@ def get_state(row: Row, findings: Sequence[Finding]) -> tuple[Health, str]:
     """Return an HPA's health and a label for its state. `findings` are sorted by severity."""
     health, label = _STATES.get(row.limited_by, ("ok", "Steady"))
     if row.synced_s is None and not row.error:
-        health, label = "pending", "Not synced yet"
+        health = "pending"
+        label = "Not synced yet"
     elif health == "ok" and row.desired is not None and row.replicas is not None and row.desired != row.replicas:
         label = ("Would scale" if row.not_written else "Scaling") + (" up" if row.desired > row.replicas else " down")
     if findings and health != "problem":
@@ -150,9 +151,11 @@ class Timeline:
                 is_link = query.at in map(str, times_ms)
                 moment = Moment(int(query.at)) if is_link else parse_moment(query.at, now_ms, find_zone(query.tz))
             except ValueError as error:
-                selected_ms, detail = None, replace(detail, problem=str(error))
+                selected_ms = None
+                detail = replace(detail, problem=str(error))
             else:
-                at_ms, selected_ms = moment.start_ms, select_decision(moment, history.notable, syncs_ms)
+                at_ms = moment.start_ms
+                selected_ms = select_decision(moment, history.notable, syncs_ms)
         range_ms = query.minutes * _MINUTE_MS
         start_ms = latest_ms - range_ms
         if at_ms < start_ms:
@@ -182,7 +185,8 @@ class Timeline:
             sync = compressed.decode()
             if sync.inputs.now == self._newest:
                 break
-            spec, pods = sync.inputs.autoscaler.spec, sync.inputs.observation.pods
+            spec = sync.inputs.autoscaler.spec
+            pods = sync.inputs.observation.pods
             added.append(build_point(sync.inputs.now.wall_ns, spec, pods, sync.inputs.decide(), sync.write))
         self._newest = syncs[-1].decode().inputs.now if syncs else None
         self._points = (self._points + added[::-1])[-len(syncs) :] if syncs else []
@@ -191,7 +195,8 @@ class Timeline:
         if self._explained is None or self._explained[0] != at_ms:
             if not (syncs := history.find_sync(at_ms)):
                 return None
-            sync, earlier = syncs[-1].decode(), replay_history(syncs[:-1][-LAST_MAX:])
+            sync = syncs[-1].decode()
+            earlier = replay_history(syncs[:-1][-LAST_MAX:])
             report = build_report(sync, detailed=False, search=True, workload=workload, earlier=earlier)
             self._explained = at_ms, report.explained
         return self._explained[1]
@@ -238,9 +243,11 @@ class LocalSource:
 
     def __post_init__(self) -> None:
         self._index: HpaIndex | None = None
-        self._index_expires_ns, self._notes = 0, tuple[str, ...]()
+        self._index_expires_ns = 0
+        self._notes = tuple[str, ...]()
         self._evidence = EvidenceCache(self.sync_log, self.client, self.now)
-        self._index_lock, self._timeline_lock = asyncio.Lock(), asyncio.Lock()
+        self._index_lock = asyncio.Lock()
+        self._timeline_lock = asyncio.Lock()
         self._timelines: LRUCache[str, Timeline] = LRUCache(_TIMELINES_MAX)
         self._events: TTLCache[str, tuple[list[PostedEvent], str]] = TTLCache(_TIMELINES_MAX, _WORKLOAD_TTL_S)
         self._workloads: TTLCache[str, Workload] = TTLCache(_TIMELINES_MAX, _WORKLOAD_TTL_S)
@@ -248,7 +255,9 @@ class LocalSource:
     async def get_overview(self, query: OverviewQuery) -> Overview:
         """Select a page with the shared index, and fill its rows with current values."""
         index = await self._get_index()
-        ranks, search, findings = index.get_ranks(query.sort), query.q.strip().lower(), index.findings
+        ranks = index.get_ranks(query.sort)
+        search = query.q.strip().lower()
+        findings = index.findings
         keys = [key for key in ranks if search in key] if search else list(ranks)
         if query.namespace:
             prefix = f"{query.namespace}/"
@@ -277,7 +286,9 @@ class LocalSource:
 
     async def get_detail(self, key: str, query: DetailQuery) -> Detail:
         """Return the timeline of an HPA, or raise `HpaNotFoundError`."""
-        index, hpa, status = await self._get_index(), self.autoscalers.get(key), self.get_status()
+        index = await self._get_index()
+        hpa = self.autoscalers.get(key)
+        status = self.get_status()
         if hpa is None:
             raise HpaNotFoundError("; ".join((f"HPA {key} not found", *status.notes)))
         findings = [replace(item, hpas=()) for item in index.findings_by_key.get(key, ())]
@@ -287,7 +298,8 @@ class LocalSource:
             if history.syncs:
                 history.syncs[-1] = await self.sync_log.add_evidence(history.syncs[-1])
             workload = await self._get_workload(key, history.syncs[-1]) if history.syncs else Workload()
-            timeline, now_ms = self._timelines.setdefault(key, Timeline()), self.now().wall_ns // NS_PER_MS
+            timeline = self._timelines.setdefault(key, Timeline())
+            now_ms = self.now().wall_ns // NS_PER_MS
             return await asyncio.to_thread(timeline.fill, detail, history, query, workload, now_ms)
 
     async def _get_index(self) -> HpaIndex:
@@ -296,7 +308,8 @@ class LocalSource:
             if self._index is not None and now.monotonic_ns < self._index_expires_ns:
                 return self._index
             # Caches are not thread-safe, so take a snapshot on the event loop.
-            hpas, duplicates = list(self.autoscalers), frozenset(self.get_duplicates())
+            hpas = list(self.autoscalers)
+            duplicates = frozenset(self.get_duplicates())
             snapshot = [(hpa, self.summaries.get(hpa.key)) for hpa in hpas]
             suspects = [hpa for hpa, last in sorted(snapshot, key=lambda item: _rank_suspect(item[1])) if last]
             gathered = await self._evidence.get(suspects)
@@ -316,7 +329,9 @@ class LocalSource:
     def _build_row(self, hpa: HorizontalPodAutoscaler, index: HpaIndex, rank: float = 0) -> HpaRow:
         summary = self.summaries.get(hpa.key)
         row = build_row(hpa, summary, self.now().wall_ns, self.period_s)
-        spec, findings, scaled_ns = hpa.spec, index.findings_by_key.get(hpa.key, ()), hpa.status.last_scale_ns
+        spec = hpa.spec
+        findings = index.findings_by_key.get(hpa.key, ())
+        scaled_ns = hpa.status.last_scale_ns
         health, state = get_state(row, findings)
         return HpaRow(
             key=hpa.key,

@@ -76,7 +76,9 @@ def check_selectors(
 
     If that workload has an HPA too, upstream's `validateAndParseSelector` stops both HPAs.
     """
-    index, by_key, by_target = SelectorIndex(), {}, {}
+    index = SelectorIndex()
+    by_key = {}
+    by_target = {}
     for hpa in hpas:
         target = workloads.get(get_target_key(hpa))
         if target is not None and target.selector is not None:
@@ -103,7 +105,9 @@ def check_selectors(
                 overlaps[wide.key][owner.key] = overlaps[owner.key][wide.key] = text
                 too_wide.add(wide.key)
     for hpa_key, others in overlaps.items():
-        hpa, row, text = by_key[hpa_key], (rows or {}).get(hpa_key), next(iter(others.values()))
+        hpa = by_key[hpa_key]
+        row = (rows or {}).get(hpa_key)
+        text = next(iter(others.values()))
         if "owned-pods" in (hpa.spec.extensions.safeguards or ()) and row is not None and not row.error:
             continue
         if len(others) > 1:

@@ -62,7 +62,11 @@ class Code(StrEnum):
         if fix is None:
             raise TypeError(f"declare whether the fix for {value} is tested or a decision")
         code = str.__new__(cls, value)
-        code._value_, code.fix, code.link, code.traits, code.superseded_by = value, fix, link, traits, superseded_by
+        code._value_ = value
+        code.fix = fix
+        code.link = link
+        code.traits = traits
+        code.superseded_by = superseded_by
         return code
 
     NOT_UNDERSTOOD = "not-understood", Fix.DECISION, "target"

@@ -65,9 +65,13 @@ def check_metrics_apis(
         )
         if not keys:
             continue
-        code, text, remedy, snippet = Code.API_MISSING, f"{api.group} is not installed", api.provider, ""
+        code = Code.API_MISSING
+        text = f"{api.group} is not installed"
+        remedy = api.provider
+        snippet = ""
         if broken := next((version for version in api.versions if version in apis.unavailable), None):
-            code, text = Code.API_UNAVAILABLE, f"{broken} is unavailable ({apis.unavailable[broken]})"
+            code = Code.API_UNAVAILABLE
+            text = f"{broken} is unavailable ({apis.unavailable[broken]})"
             remedy, snippet = _fix_unavailable(broken, apis.unavailable[broken], apis.providers.get(broken))
         text += f"; required by {format_count('HPA', keys)}"
         yield Finding(code, text, remedy, about=api.group, hpas=keys, snippet=snippet)
@@ -89,7 +93,8 @@ def _needs(
         return True  # The built-in controller has no other source, whatever an old status says.
     if api.is_reported_in(hpa.status):
         return False
-    active, is_registered = hpa.status.condition(SCALING_ACTIVE), not apis.unavailable.keys().isdisjoint(api.versions)
+    active = hpa.status.condition(SCALING_ACTIVE)
+    is_registered = not apis.unavailable.keys().isdisjoint(api.versions)
     # If the API is only one of several sources, the error shows whether the sync got as far as the API.
     has_failed = is_registered and active is not None and any(text in active.message for text in UNAVAILABLE)
     return has_failed or api.family in (("resource",) if from_apis is None else from_apis)
@@ -126,7 +131,8 @@ def _fix_unavailable(version: str, reason: str, provider: ApiProvider | None) ->
 def explain_api_error(metrics: Sequence[MetricSpec], error: str, apis: ServedApis) -> tuple[str, str]:
     """Return what is known about the API behind an HPA's error, as the end of a sentence, and a remedy or ""."""
     for metric in metrics:
-        name, api = get_source_name(metric), _find_api(metric)
+        name = get_source_name(metric)
+        api = _find_api(metric)
         version = next((version for version in api.versions if version in apis.versions), None) if api else None
         if (
             api is None
@@ -134,7 +140,8 @@ def explain_api_error(metrics: Sequence[MetricSpec], error: str, apis: ServedApi
             or not re.search(rf"(metric|failed to get) (\S+/)?{re.escape(name)}[ /:]", f"{error} ")
         ):
             continue
-        remedy, provider = suggest_fix(metric, error), apis.providers.get(version)
+        remedy = suggest_fix(metric, error)
+        provider = apis.providers.get(version)
         evidence = f"; {provider} serves {api.group}" if provider else ""
         is_keda = provider is not None and find_tool(provider.name) is KEDA
         if provider and not is_keda and KEDA.source_keys[0] in repr(metric):

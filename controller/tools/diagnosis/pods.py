@@ -47,7 +47,8 @@ def check_pod_count(
     hpa: Autoscaler, workload: Workload, now_ns: int, status: Status | None = None
 ) -> Iterator[Finding]:
     """Report pods that the target should have but that do not exist, with the reason that the target gives."""
-    scale, target = workload.scale, format_target(hpa.spec.target)
+    scale = workload.scale
+    target = format_target(hpa.spec.target)
     if not isinstance(scale, Scale) or not workload.has_listed_pods or not scale.selector:
         return
     pods = list_own_pods(hpa.spec.target, workload)
@@ -63,7 +64,8 @@ def check_pod_count(
         return
     text = f"only {existing} of {scale.replicas} pods exist" if existing else f"none of {scale.replicas} pods exists"
     text += f"; {target} reports {reports}" if reports else f" after {format_duration(now_ns - changed_ns)}"
-    remedy, snippet = "check the target's events and its controller's log", format_kubectl(hpa, "describe")
+    remedy = "check the target's events and its controller's log"
+    snippet = format_kubectl(hpa, "describe")
     if quota := _QUOTA.search(reports):
         remedy = f"raise ResourceQuota {quota[1]} to fit maxReplicas, or lower maxReplicas"
         snippet = _format_quota_patch(hpa, quota, hpa.spec.replicas_max - existing)

@@ -43,7 +43,8 @@ RUN_DOCTOR: Final = "run `kubectl hpa doctor`, which derives a query from the se
 
 def check_query_annotation(hpa: Autoscaler, manifest: Mapping[str, Any]) -> Iterator[Finding]:
     """Report queries that the controller rejects, and queries that no metric uses."""
-    written, path = get_field(manifest, "metadata.annotations", dict).get(ANNOTATION), (*ANNOTATIONS_PATH, ANNOTATION)
+    written = get_field(manifest, "metadata.annotations", dict).get(ANNOTATION)
+    path = (*ANNOTATIONS_PATH, ANNOTATION)
     if not isinstance(written, str):
         return
     queries = read_queries(written)
@@ -78,7 +79,8 @@ def check_readings(sync: DecidedSync) -> Iterator[Finding]:
 
 def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
     """Yield the findings for the metric at `index`, which must have a reading."""
-    metric, reading = inputs.autoscaler.metrics[index], inputs.observation.readings[index]
+    metric = inputs.autoscaler.metrics[index]
+    reading = inputs.observation.readings[index]
     is_probed = any(trace.probe and trace.probe.unmatched for trace in reading.queries)
     if isinstance(reading, ReadFailure) and reading.lookup_error and not is_probed:
         remedy = _CHECK_CONNECTION if reading.kind == "unavailable" else RUN_DOCTOR
@@ -89,10 +91,8 @@ def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
     # Resource rules send a query for CPU and one for memory, whichever of the two the metric uses.
     is_usage = bool(resource_name(metric)) and len(reading.queries) > 1
     for trace, resource in zip(reading.queries, ("CPU", "memory"), strict=False):
-        query, probe = (
-            f"the query for {resource if is_usage else metric_name(metric)} in {describe_source(trace)}",
-            trace.probe or _NO_PROBE,
-        )
+        query = f"the query for {resource if is_usage else metric_name(metric)} in {describe_source(trace)}"
+        probe = trace.probe or _NO_PROBE
         if matchers := trace.ignored.get("selector"):
             yield report_ignored_selector(query, matchers, RUN_DOCTOR)
         if trace.colliding:
@@ -135,10 +135,13 @@ def _check_failure(query: str, trace: QueryTrace, reading: Reading) -> Iterator[
 
 
 def _report_empty(query: str, metric: MetricSpec, trace: QueryTrace, inputs: SyncInputs) -> Finding:
-    probe, scale = trace.probe or _NO_PROBE, inputs.observation.scale
-    code, text = Code.PROMETHEUS_NO_DATA, f"{query} returned no data"
+    probe = trace.probe or _NO_PROBE
+    scale = inputs.observation.scale
+    code = Code.PROMETHEUS_NO_DATA
+    text = f"{query} returned no data"
     if probe.is_undiscovered:
-        code, text = Code.PROMETHEUS_NO_RULE, f"{describe_source(trace)} does not provide {metric_name(metric)}"
+        code = Code.PROMETHEUS_NO_RULE
+        text = f"{describe_source(trace)} does not provide {metric_name(metric)}"
     text += _describe_empty(metric, probe)
     if isinstance(scale, Scale) and scale.replicas > inputs.autoscaler.replicas_min:
         text += "; scale-down is blocked while a metric is missing"
@@ -173,8 +176,11 @@ def _describe_empty(metric: MetricSpec, probe: QueryProbe) -> str:
 
 
 def _check_non_finite(query: str, trace: QueryTrace, inputs: SyncInputs, index: int) -> Iterator[Finding]:
-    observation, values = inputs.observation, trace.non_finite
-    reading, scope, outcome = observation.readings[index], "", ""
+    observation = inputs.observation
+    values = trace.non_finite
+    reading = observation.readings[index]
+    scope = ""
+    outcome = ""
     is_per_pod = isinstance(inputs.autoscaler.metrics[index], PodsMetric)
     if is_per_pod or not isinstance(reading, ReadFailure):
         values = {pod.name: values[pod.name] for pod in observation.pods if pod.name in values}
@@ -199,7 +205,8 @@ def _check_non_finite(query: str, trace: QueryTrace, inputs: SyncInputs, index: 
 def _check_missing_pods(query: str, trace: QueryTrace, inputs: SyncInputs, reading: Reading) -> Iterator[Finding]:
     if not isinstance(reading, PodsReading):
         return
-    pods, known = inputs.observation.pods, {*reading.samples, *reading.left_out, *trace.non_finite}
+    pods = inputs.observation.pods
+    known = {*reading.samples, *reading.left_out, *trace.non_finite}
     missing = get_ready_pods_count(
         pod
         for pod in pods
@@ -237,7 +244,8 @@ def apply_reviews(findings: Sequence[Finding], reviews: Mapping[str, Review]) ->
             finding = replace(repair, about=key, link="metric", text=f"{name} does not measure the load: {repair.text}")
             if failures:  # The sync's evidence says why the present query fails.
                 failure = result[index := failures.pop(0)]
-                remedy, snippet = repair.remedy or failure.remedy, repair.snippet or failure.snippet
+                remedy = repair.remedy or failure.remedy
+                snippet = repair.snippet or failure.snippet
                 result[index] = replace(
                     failure, text=f"{failure.text}; {repair.text}", remedy=remedy, snippet=snippet, severity="problem"
                 )

@@ -69,7 +69,8 @@ class ClusterReader:
 
     def __init__(self, client: RestClient, namespace: str, *, is_controller: bool = False) -> None:
         """Create a reader. With `is_controller`, it requests only what the chart allows the controller to read."""
-        self.client, self._is_controller = client, is_controller
+        self.client = client
+        self._is_controller = is_controller
         self.discovery = Discovery(client, asyncio.get_running_loop().time)
         self.skipped: list[str] = []
         self.pods_error: ApiError | None = None
@@ -108,7 +109,9 @@ class ClusterReader:
 
     async def read_workload(self, inputs: SyncInputs) -> Workload:
         """Read what the cluster holds about one sync's target, so that the informers need not cache it."""
-        key, scale, workload = get_target_key(inputs.autoscaler), inputs.observation.scale, Workload()
+        key = get_target_key(inputs.autoscaler)
+        scale = inputs.observation.scale
+        workload = Workload()
         with suppress(ApiError, DecodeError):
             try:
                 async with asyncio.timeout(_TIMEOUT_S):
@@ -176,7 +179,9 @@ class ClusterReader:
         except ApiError as error:
             self._skip(f"API discovery failed: {error}")
             return None
-        unavailable, providers, metrics = {}, {}, {}
+        unavailable = {}
+        providers = {}
+        metrics = {}
         for api in METRICS_APIS:
             for version in api.versions if any(api.is_used_by(hpa.spec.metrics) for hpa in hpas) else ():
                 found = await self._read_api_service(version)
@@ -315,7 +320,8 @@ class ClusterReader:
 
     async def _add_pods(self, workloads: dict[TargetKey, Workload], **selectors: str) -> dict[TargetKey, Workload]:
         """Add the pods that each workload selects, with one list request."""
-        index, keys = SelectorIndex(), {}
+        index = SelectorIndex()
+        keys = {}
         for number, (key, workload) in enumerate(workloads.items()):
             if workload.selector is not None:
                 keys[f"{key[2]}/{number}"] = key

@@ -96,7 +96,8 @@ def _list_container_faults(raw: Any) -> Iterator[str]:
             waiting, ended = (
                 get_field(item, f"{key}.reason", str) for key in ("state.waiting", "lastState.terminated")
             )
-            name, message = get_field(item, "name", str), get_field(item, "state.waiting.message", str)
+            name = get_field(item, "name", str)
+            message = get_field(item, "state.waiting.message", str)
             if ended and not get_field(item, "ready", bool):
                 code = get_field(item, "lastState.terminated.exitCode", int)
                 yield f"container {name} is in {waiting or 'a restart'} after {ended} (exit code {code})"
@@ -120,7 +121,8 @@ def find_applied_replicas(metadata: Mapping[str, Any]) -> tuple[str, bool]:
     """Return the field manager whose applied manifest sets `spec.replicas` or "", and whether it is server-side."""
     for entry in metadata.get("managedFields") or ():
         fields = get_field(entry, "fieldsV1.f:spec", dict)
-        is_applied, manager = entry.get("operation") == "Apply", get_field(entry, "manager", str)
+        is_applied = entry.get("operation") == "Apply"
+        manager = get_field(entry, "manager", str)
         if is_applied and not entry.get("subresource") and "f:replicas" in fields and manager != HANDOVER_MANAGER:
             return manager or "an unknown manager", True
     try:

@@ -46,7 +46,8 @@ class DiagnosisRule:
         parameters = inspect.signature(check).parameters
         if unknown := parameters.keys() - {*available, "findings"}:
             raise TypeError(f"{check.__name__} has unknown inputs {sorted(unknown)}; choose from {sorted(available)}")
-        self.check, self.inputs = check, tuple(parameters)
+        self.check = check
+        self.inputs = tuple(parameters)
         self.required = frozenset(name for name, item in parameters.items() if item.default is item.empty)
 
 
@@ -139,7 +140,8 @@ def diagnose(snapshot: Snapshot) -> list[Finding]:
         codes[finding.about].add(finding.code)
     for hpa in decodable:
         # If several sources report a code, the source that knows most comes first and wins.
-        covered, own = codes[hpa.key], diagnose_hpa(snapshot.get_evidence(hpa))
+        covered = codes[hpa.key]
+        own = diagnose_hpa(snapshot.get_evidence(hpa))
         if hpa.key in snapshot.reported:
             # The user can often read more about a target than the controller can, such as a custom resource.
             better = {item.code for item in own if Trait.QUOTES_TARGET in item.code.traits}

@@ -70,7 +70,8 @@ class SelectedPod(msgspec.Struct, frozen=True):
     @property
     def owners(self) -> list[tuple[str, str]]:
         """The kind and name of the pod's controller, followed by the controller's owner if it is a ReplicaSet."""
-        owner, labels = self.pod.owner, self.pod.labels
+        owner = self.pod.owner
+        labels = self.pod.labels
         if owner is None:
             return []
         # Deriving the ReplicaSet's owner from its name needs no permission to read ReplicaSets.
@@ -169,21 +170,25 @@ class DecidedSync:
     """A sync with its decision. `metric` and `details` belong to the deciding metric; `details` is None without one."""
 
     def __init__(self, inputs: SyncInputs) -> None:
-        self.hpa, self.decision = inputs.autoscaler, inputs.decide()
+        self.hpa = inputs.autoscaler
+        self.decision = inputs.decide()
         if "owned-pods" in self.hpa.safeguards:
             inputs = replace(inputs, observation=filter_pods(self.hpa.spec.target, inputs.observation)[0])
         self.inputs = inputs
-        self.pods, self.at_ns = inputs.observation.pods, inputs.now.wall_ns
+        self.pods = inputs.observation.pods
+        self.at_ns = inputs.now.wall_ns
         self.ready = get_ready_pods_count(self.pods)
         self.replicas = self.proposed = self.decision.replicas or 0
         self.change = 0 if self.decision.desired is None else self.decision.desired - self.replicas
-        index, evaluation = find_deciding_metric(self.decision), self.decision.evaluation
+        index = find_deciding_metric(self.decision)
+        evaluation = self.decision.evaluation
         self.index = index or 0
         self.metric = inputs.autoscaler.metrics[self.index]
         self.details: PerPodDetails | SingleValueDetails | None = None
         self.ratio = 0.0
         if index is not None and evaluation is not None and isinstance(result := evaluation.results[index], Proposal):
-            self.details, self.proposed = result.details, evaluation.replicas or 0
+            self.details = result.details
+            self.proposed = evaluation.replicas or 0
             self.ratio = self.details.usage.ratio if isinstance(self.details, PerPodDetails) else self.details.ratio
         self.is_above_target = self.ratio > 1 + tolerances_for_hpa(inputs.autoscaler).up
 
@@ -291,7 +296,8 @@ class Snapshot(msgspec.Struct, frozen=True):
 
     def get_evidence(self, hpa: HorizontalPodAutoscaler) -> Evidence:
         """Return what the snapshot knows about one decodable HPA."""
-        manifest, sync = None, self.syncs.get(hpa.key)
+        manifest = None
+        sync = self.syncs.get(hpa.key)
         if self.manifests and hpa.spec_text:
             manifest = {"metadata": msgspec.json.decode(hpa.metadata), "spec": msgspec.json.decode(hpa.spec_text)}
         settings = sync.hpa.settings if sync else Settings(gates=self.gates or Gates())
@@ -349,7 +355,8 @@ def decode_selected_pod(body: bytes) -> tuple[str, SelectedPod]:
         for item in (raw.spec or _PodSpec()).all_containers
         if item.resources and item.resources.limits
     }
-    state, created_ns = {"status": raw.status}, get_time_ns(raw.metadata, "creationTimestamp")
+    state = {"status": raw.status}
+    created_ns = get_time_ns(raw.metadata, "creationTimestamp")
     return namespace, SelectedPod(pod, limits, find_pod_fault(state), created_ns, has_crashed=has_crashed(state))
 
 

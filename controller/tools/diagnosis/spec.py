@@ -103,16 +103,19 @@ def check_duplicates(hpa: Autoscaler) -> Iterator[Finding]:
             continue
         first, amount = seen.setdefault((replace(metric, target=Target()), target.field), (path, target.amount))
         if first != path:
-            text, remedy = f"metrics[{path[2]}] is a duplicate of metrics[{first[2]}]", "remove one of them"
+            text = f"metrics[{path[2]}] is a duplicate of metrics[{first[2]}]"
+            remedy = "remove one of them"
             if amount != target.amount:
                 lower = min(amount, target.amount)
                 shown = lower if target.field == "averageUtilization" else format_amount(lower, resource_name(metric))
-                text, remedy = f"{text}, so only the lower target ({shown}) applies", "remove the other"
+                text = f"{text}, so only the lower target ({shown}) applies"
+                remedy = "remove the other"
             yield Finding(Code.METRIC_REPEATED, text, remedy, "advice", path[:3])
 
 
 def _check_target(metric: KnownMetric, path: FieldPath) -> Iterator[Finding]:
-    target, field = metric.target, get_effective_target(metric).field
+    target = metric.target
+    field = get_effective_target(metric).field
     amounts = (target.value_milli, target.average_value_milli, target.average_utilization)
     present = [name for name, amount in zip(_TYPES, amounts, strict=True) if amount is not None]
     if field is None:
@@ -149,7 +152,8 @@ def _get_misplaced_percentage(target: Target) -> int:
 
 
 def _check_resource(metric: ResourceMetric | ContainerResourceMetric, path: FieldPath) -> Iterator[Finding]:
-    name, milli = metric.name, metric.target.average_value_milli
+    name = metric.name
+    milli = metric.target.average_value_milli
     if name not in _MEASURED:
         similar = difflib.get_close_matches(name.lower(), _MEASURED, n=1)
         text = f"the resource metrics API reports only cpu and memory, not {name}, so this metric will fail"
@@ -157,7 +161,8 @@ def _check_resource(metric: ResourceMetric | ContainerResourceMetric, path: Fiel
         yield Finding(Code.RESOURCE_UNMEASURED, text, remedy, path=(*path, "name"))
     if milli is None or _get_misplaced_percentage(metric.target):
         return
-    written, path = str(quantity.from_milli(milli)), (*path, "target", "averageValue")
+    written = str(quantity.from_milli(milli))
+    path = (*path, "target", "averageValue")
     if name == "memory" and milli < _MEMORY_MIN_MILLI:
         digits = written.removesuffix("m")
         remedy = f"use {digits}Mi for mebibytes" if digits.isdigit() else "use an amount such as 100Mi"
@@ -190,7 +195,8 @@ def check_rounding(hpa: Autoscaler, manifest: Mapping[str, Any]) -> Iterator[Fin
 
 def check_behavior(hpa: Autoscaler) -> Iterator[Finding]:
     """Report scaling rules that prevent scaling or do not work as they appear to."""
-    behavior, path = hpa.spec.behavior, ("spec", "behavior")
+    behavior = hpa.spec.behavior
+    path = ("spec", "behavior")
     if behavior is None:
         return
     if behavior.scale_up.select == behavior.scale_down.select == "Disabled":
@@ -230,7 +236,8 @@ def _check_scale_from_zero(rules: Rules, path: FieldPath) -> Iterator[Finding]:
 
 def check_extensions(hpa: Autoscaler) -> Iterator[Finding]:
     """Report `hpa-controller.io/` annotations that are invalid or cannot take effect."""
-    extensions, replicas_max = hpa.spec.extensions, hpa.spec.replicas_max
+    extensions = hpa.spec.extensions
+    replicas_max = hpa.spec.replicas_max
     for key, problem in extensions.problems:
         yield _report_annotation(Code.INVALID_ANNOTATION, key, f"is ignored: {problem}", "")
     if (targets := extensions.custom_targets) is not None:
@@ -238,7 +245,8 @@ def check_extensions(hpa: Autoscaler) -> Iterator[Finding]:
             text = f"is invalid: {targets.problem}"
             yield _report_annotation(Code.INVALID_ANNOTATION, TARGETS_KEY, text, "correct or remove it")
         elif not hpa.is_legacy:
-            text, remedy = "needs the legacy algorithm", f"use a Pods metric, or set {PREFIX}algorithm: legacy"
+            text = "needs the legacy algorithm"
+            remedy = f"use a Pods metric, or set {PREFIX}algorithm: legacy"
             yield _report_annotation(Code.INEFFECTIVE_ANNOTATION, TARGETS_KEY, text, remedy)
     if extensions.algorithm == "legacy" and (hpa.spec.behavior or "rollout" in (extensions.safeguards or ())):
         text = "selects the legacy algorithm, which ignores spec.behavior and the rollout safeguard"

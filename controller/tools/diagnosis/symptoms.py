@@ -34,14 +34,16 @@ _HOLDS: Final = {
 
 def check_progress(sync: DecidedSync, earlier: Sequence[DecidedSync], findings: Sequence[Finding]) -> Iterator[Finding]:
     """Report an HPA that stays far from its target while its ready pods do not move towards it."""
-    direction, limit = _get_direction(sync), limited_by(sync.decision)
+    direction = _get_direction(sync)
+    limit = limited_by(sync.decision)
     if not direction or sync.decision.error or any(item.severity == "problem" for item in findings):
         return
     streak = takewhile(
         lambda past: _get_direction(past) == direction and (sync.ready - past.ready) * direction <= 0, reversed(earlier)
     )
     since_ns = min((past.at_ns for past in streak), default=sync.at_ns)
-    status, windows = sync.inputs.observation.status, sync.decision.stabilization
+    status = sync.inputs.observation.status
+    windows = sync.decision.stabilization
     limited = status.condition(SCALING_LIMITED)
     # The status reaches further back than the syncs, and it is the only history of the built-in controller.
     if limited is not None and limited.changed_ns and limited.reason in _LIMITED_REASONS[direction] and not sync.change:
@@ -50,7 +52,8 @@ def check_progress(sync: DecidedSync, earlier: Sequence[DecidedSync], findings: 
     reason, remedy = _HOLDS.get(limit, ("", ""))
     if limit == "rate" and (disabled := find_disabled_direction(sync.hpa, sync.decision)):
         field = f"behavior.{disabled}.selectPolicy"
-        reason, remedy = f"{field} is Disabled", f"to allow scaling, remove {field}"
+        reason = f"{field} is Disabled"
+        remedy = f"to allow scaling, remove {field}"
     elif sync.at_ns - since_ns < _GRACE_PERIOD_NS + window_ns:  # Waiting changes nothing for a disabled direction.
         return
     if any(item.code.inflates for item in findings):

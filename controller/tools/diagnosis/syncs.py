@@ -129,7 +129,9 @@ def check_outage(sync: DecidedSync, earlier: Sequence[DecidedSync]) -> Iterator[
 
 def check_injected_usage(sync: DecidedSync, workload: Workload) -> Iterator[Finding]:
     """Report injected containers that move the pod's utilization to the other side of the target."""
-    metric, hpa, declared = sync.metric, sync.hpa, list_container_names(workload.requests)
+    metric = sync.metric
+    hpa = sync.hpa
+    declared = list_container_names(workload.requests)
     if sync.details is None or not declared or not isinstance(metric, ResourceMetric):
         return
     injected = {name for pod in sync.pods for name in list_container_names(pod.requests)} - set(declared)
@@ -221,7 +223,8 @@ def _check_surge(sync: DecidedSync) -> Iterator[Finding]:
 
 def _is_inflated(sync: DecidedSync, warm_up_ns: int = 0) -> bool:
     """Return whether the sync asks for fewer replicas with the rollout safeguard. If not, the load needs them."""
-    hpa, extensions = sync.hpa, sync.hpa.spec.extensions
+    hpa = sync.hpa
+    extensions = sync.hpa.spec.extensions
     extensions = replace(
         extensions,
         safeguards=(*hpa.safeguards, "rollout"),
@@ -235,7 +238,9 @@ def _is_inflated(sync: DecidedSync, warm_up_ns: int = 0) -> bool:
 
 def _check_not_falling(sync: DecidedSync, workload: Workload, earlier: Sequence[DecidedSync]) -> Iterator[Finding]:
     """Report a metric that more replicas do not lower. Without evidence from history, warn about likely types."""
-    metric, name, resource = sync.metric, metric_name(sync.metric), resource_name(sync.metric)
+    metric = sync.metric
+    name = metric_name(sync.metric)
+    resource = resource_name(sync.metric)
     if not sync.is_above_target or not depends_on_pods(metric) or (resource == "cpu" and is_at_limit(sync, workload)):
         return
     streak = [sync, *takewhile(lambda past: past.is_above_target and past.metric == metric, reversed(earlier))]
@@ -265,7 +270,8 @@ def _check_not_falling(sync: DecidedSync, workload: Workload, earlier: Sequence[
 
 def _suggest_memory_request(sync: DecidedSync) -> str:
     """Return the start of a remedy if even the pod that uses the least memory is above a Utilization target."""
-    details, target = sync.details, get_effective_target(sync.metric).amount
+    details = sync.details
+    target = get_effective_target(sync.metric).amount
     if not isinstance(details, PerPodDetails) or not details.usage.utilization:
         return ""
     lowest_milli = min(get_used_samples(sync.inputs, sync.decision, sync.index).values(), default=0)
@@ -284,7 +290,8 @@ def is_at_limit(sync: DecidedSync, workload: Workload) -> bool:
     reading = sync.inputs.observation.readings[sync.index] if sync.details is not None else None
     if not isinstance(reading, ResourceReading):
         return False
-    resource, limits = resource_name(sync.metric), {item.pod.name: item.limits_nano for item in workload.pods}
+    resource = resource_name(sync.metric)
+    limits = {item.pod.name: item.limits_nano for item in workload.pods}
     default_nano = 10**9 if resource == "cpu" else float("inf")
     return any(
         container.usage_milli.get(resource, 0) * 10**6
@@ -318,7 +325,8 @@ def check_values(sync: DecidedSync, earlier: Sequence[DecidedSync] = ()) -> Iter
 
 def check_value(sync: DecidedSync, index: int, earlier: Sequence[DecidedSync] = ()) -> Iterator[Finding]:
     """Yield the findings for the metric at `index`."""
-    metric, evaluation = sync.hpa.metrics[index], sync.decision.evaluation
+    metric = sync.hpa.metrics[index]
+    evaluation = sync.decision.evaluation
     if evaluation is None or not isinstance(result := evaluation.results[index], Proposal):
         return
     yield from _check_negative(sync, index, result)
@@ -338,7 +346,8 @@ def _get_values(sync: DecidedSync, index: int) -> Mapping[str, int]:
 
 def _check_negative(sync: DecidedSync, index: int, result: Proposal) -> Iterator[Finding]:
     """Report a negative value. It lowers the recommendation, unless it is taken for an overflow."""
-    name, values = metric_name(sync.hpa.metrics[index]), _get_values(sync, index)
+    name = metric_name(sync.hpa.metrics[index])
+    values = _get_values(sync, index)
     pod = min(values, key=values.__getitem__, default="")
     if isinstance(result.details, SingleValueDetails) and result.details.misread_milli:
         yield Finding(
@@ -361,8 +370,11 @@ def _check_negative(sync: DecidedSync, index: int, result: Proposal) -> Iterator
 
 
 def _check_duplicates(sync: DecidedSync, index: int) -> Iterator[Finding]:
-    metric, reading = sync.hpa.metrics[index], sync.inputs.observation.readings[index]
-    name, traces, duplicate = metric_name(metric), reading.queries, None
+    metric = sync.hpa.metrics[index]
+    reading = sync.inputs.observation.readings[index]
+    name = metric_name(metric)
+    traces = reading.queries
+    duplicate = None
     if isinstance(reading, ResourceReading):
         traces = traces[-1:] if resource_name(metric) == "memory" else traces
         containers = (
@@ -387,7 +399,8 @@ def _check_duplicates(sync: DecidedSync, index: int) -> Iterator[Finding]:
 def _check_counter(
     sync: DecidedSync, index: int, history: Sequence[DecidedSync], *, is_beyond_max: bool
 ) -> Iterator[Finding]:
-    name, reading = metric_name(sync.hpa.metrics[index]), sync.inputs.observation.readings[index]
+    name = metric_name(sync.hpa.metrics[index])
+    reading = sync.inputs.observation.readings[index]
     trace = reading.queries[0] if reading.queries else QueryTrace("")
     probe = trace.probe or QueryProbe()
     if _USES_NO_TOTAL.search(re.sub(r"\{.*?\}", "", trace.promql)) or probe.series_type == "gauge":

@@ -81,7 +81,8 @@ def check_target(
     """Report a target that cannot be scaled or does not exist."""
     if sync is not None and sync.decision.replicas is not None:
         return  # The sync read the target's scale.
-    target, (group, kind, namespace, _) = hpa.spec.target, get_target_key(hpa)
+    target = hpa.spec.target
+    (group, kind, namespace, _) = get_target_key(hpa)
     is_scalable = SCALABLE_KINDS.get(kind) == group if group in _BUILT_IN_GROUPS else workload.is_scalable
     if is_scalable is False:
         text = f"{target.kind} ({target.api_version or 'v1'}) has no scale subresource, so every sync fails"
@@ -143,7 +144,8 @@ def check_paused_at_zero(
 
 def check_selector(hpa: Autoscaler, workload: Workload) -> Iterator[Finding]:
     """Report a custom resource whose scale has no selector, or a selector that disagrees with its replica count."""
-    scale, target = workload.scale, format_target(hpa.spec.target)
+    scale = workload.scale
+    target = format_target(hpa.spec.target)
     if not isinstance(scale, Scale) or not scale.replicas or get_target_key(hpa)[0] in _BUILT_IN_GROUPS:
         return
     path = workload.scale_paths.get("labelSelectorPath")
@@ -191,7 +193,8 @@ def check_other_adapters(
         elif keys:
             query = next((annotations[key] for key in keys if key.endswith("prometheus/query")), "")
             text = f"annotation {keys[0]} defines metric {name} for kube-metrics-adapter, and it fails"
-            remedy, snippet = "check that kube-metrics-adapter runs and is registered", ""
+            remedy = "check that kube-metrics-adapter runs and is registered"
+            snippet = ""
             if query:
                 remedy += (
                     "; or set the chart value prometheus.url, remove the metric's selector, and add this annotation"
@@ -234,9 +237,11 @@ def check_other_writers(
 
 def _fix_applied_replicas(hpa: Autoscaler, workload: Workload) -> tuple[str, str]:
     """Return the remedy and the command that let a manifest stop setting `spec.replicas`, without a reset to 1."""
-    target, tool = hpa.spec.target, workload.origin and workload.origin.tool
+    target = hpa.spec.target
+    tool = workload.origin and workload.origin.tool
     if workload.is_server_side and isinstance(workload.scale, Scale) and tool in (None, HELM):
-        metadata, spec = {"name": target.name, "namespace": hpa.namespace}, {"replicas": workload.scale.replicas}
+        metadata = {"name": target.name, "namespace": hpa.namespace}
+        spec = {"replicas": workload.scale.replicas}
         body = json.dumps({"apiVersion": target.api_version, "kind": target.kind, "metadata": metadata, "spec": spec})
         command = f"kubectl apply --server-side --field-manager={HANDOVER_MANAGER} -f - <<< {shlex.quote(body)}"
         return "give the field a second owner with this command, and then remove it from the manifest", command
@@ -334,7 +339,9 @@ def _check_pod(
     limits: Limits,
 ) -> Iterator[Finding]:
     """Check that the metric can be computed for a pod, and that the pod's limits allow a scale-up."""
-    subject, resource, name = format_target(hpa.spec.target), metric.name, getattr(metric, "container", "")
+    subject = format_target(hpa.spec.target)
+    resource = metric.name
+    name = getattr(metric, "container", "")
     containers = [item for item in list_containers_and_sidecars(requests) if name in ("", item.name)]
     if name and not containers:
         text = f"{subject} has no container {name} (found: {', '.join(list_container_names(requests))})"
@@ -342,7 +349,8 @@ def _check_pod(
         if name in list_container_names(workload.requests):
             if hpa.settings.gates.skips_sample_without_container and not hpa.settings.gates.requires_named_container:
                 return  # These releases keep scaling during the rollout.
-            text, remedy = f"older pods of {subject} have no container {name}", "finish the rollout or delete them"
+            text = f"older pods of {subject} have no container {name}"
+            remedy = "finish the rollout or delete them"
         yield Finding(
             Code.CONTAINER_MISSING, f"{text}, so the {resource} metric fails", remedy, path=(*path, "container")
         )
@@ -354,7 +362,8 @@ def _check_pod(
         requested = sum(item.requests_nano.get(resource, 0) for item in containers)
         if not name and hpa.settings.gates.pod_level_resources and has_pod_level(requests):
             total = get_effective_request_nano(requests, resource)
-            missing, requested = missing[:1] if total is None else (), total or 0
+            missing = missing[:1] if total is None else ()
+            requested = total or 0
         if hpa.settings.gates.claimed_resources and requests.claimed:
             return  # Device claims add to both requests and limits. The sync reports a request that is still missing.
         if missing:
@@ -364,10 +373,12 @@ def _check_pod(
             text = f"the pods of {subject} request 0 {resource}, so utilization is undefined"
             yield Finding(Code.REQUESTS_ZERO, text, "raise the request or use an averageValue target", path=path)
             return
-        highest, target = limit * 100 // requested, metric.target.average_utilization or 0
+        highest = limit * 100 // requested
+        target = metric.target.average_utilization or 0
         capped = f"utilization at {highest}%, so a target of {target}%"
     else:
-        highest, target = nano_to_milli(limit), metric.target.average_value_milli or 0
+        highest = nano_to_milli(limit)
+        target = metric.target.average_value_milli or 0
         capped = f"usage at {format_amount(highest, resource)}, so a target of {format_amount(target, resource)}"
     is_limited = containers and all(limits.get(item.name, {}).get(resource) for item in containers)
     if is_limited and target and highest / target <= 1 + tolerances_for_hpa(hpa).up:
@@ -376,7 +387,8 @@ def _check_pod(
 
 
 def _describe_missing_request(subject: str, resource: str, container: str, workload: Workload) -> Finding:
-    declared, effect = list_container_names(workload.requests), "so utilization cannot be computed"
+    declared = list_container_names(workload.requests)
+    effect = "so utilization cannot be computed"
     annotation = _INJECTOR_ANNOTATIONS.get((container, resource))
     if container not in declared and (declared or annotation):
         return Finding(

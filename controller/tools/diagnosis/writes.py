@@ -73,7 +73,8 @@ def check_reverted(
         text += format_target(hpa.spec.target)
     elif workload.origin:
         text += f"; {workload.origin} manages {format_target(hpa.spec.target)}"
-    remedy, snippet = suggest_replicas_fix(hpa.spec.target, workload.writer, workload.origin), ""
+    remedy = suggest_replicas_fix(hpa.spec.target, workload.writer, workload.origin)
+    snippet = ""
     if not workload.writer:
         remedy += "; this command shows each writer"
         snippet = format_kubectl(hpa, "get", "--watch --show-managed-fields --output=yaml")
@@ -129,7 +130,8 @@ def _describe_repeated_events(rescales: Sequence[PostedEvent], now_ns: int) -> s
 
 
 def _describe_reverted_status(status: Status, workload: Workload) -> str:
-    able, scale = status.condition(ABLE_TO_SCALE), workload.scale
+    able = status.condition(ABLE_TO_SCALE)
+    scale = workload.scale
     if able is None or able.reason != "SucceededRescale" or not workload.writer or not isinstance(scale, Scale):
         return ""
     if scale.replicas != status.replicas_current or scale.replicas == status.replicas_desired:

@@ -137,7 +137,8 @@ def store_recommendation(inputs: SyncInputs) -> SyncInputs:
 
 def advance_clock(inputs: SyncInputs, by_ns: int) -> SyncInputs:
     """Advance both clocks without adding recommendations."""
-    now, history = Now(inputs.now.wall_ns + by_ns, inputs.now.monotonic_ns + by_ns), inputs.history
+    now = Now(inputs.now.wall_ns + by_ns, inputs.now.monotonic_ns + by_ns)
+    history = inputs.history
     if history.extensions.synced_ns is not None:  # The outage safeguard must not mistake the skip for an outage.
         history = history.with_extensions(synced_ns=now.monotonic_ns)
     if (last_scale_ns := inputs.observation.status.last_scale_ns) is not None:
@@ -297,12 +298,14 @@ def get_level(inputs: SyncInputs, decision: Decision, index: int) -> MetricLevel
     """Return the value of the metric at `index`, or None if it was not computed."""
     if decision.evaluation is None:
         return None
-    result, target = decision.evaluation.results[index], get_effective_target(inputs.autoscaler.metrics[index])
+    result = decision.evaluation.results[index]
+    target = get_effective_target(inputs.autoscaler.metrics[index])
     if not isinstance(result, Proposal):
         return None
     details = result.details
     if isinstance(details, PerPodDetails):
-        shares, usage = get_used_samples(inputs, decision, index), details.usage
+        shares = get_used_samples(inputs, decision, index)
+        usage = details.usage
         if usage.utilization is not None and usage.requested_milli is not None:
             return MetricLevel(index, "percent", usage.utilization, target.amount, shares, usage.requested_milli)
         return MetricLevel(index, "average", usage.average_milli, target.amount, shares)

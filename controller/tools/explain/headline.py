@@ -42,20 +42,23 @@ def build_headline(
 
 def count_extra_pods(decision: Decision) -> int:
     """Return how many more pods than replicas the deciding metric counted for a scale-up, as during a rollout."""
-    result, replicas = _find_proposal(decision), decision.replicas or 0
+    result = _find_proposal(decision)
+    replicas = decision.replicas or 0
     if result is None or not isinstance(result.details, PerPodDetails) or result.replicas <= replicas:
         return 0
     return max((result.details.samples or result.details.grouping.ready) - replicas, 0)
 
 
 def _find_proposal(decision: Decision) -> Proposal | None:
-    index, evaluation = find_deciding_metric(decision), decision.evaluation
+    index = find_deciding_metric(decision)
+    evaluation = decision.evaluation
     result = None if index is None or evaluation is None else evaluation.results[index]
     return result if isinstance(result, Proposal) else None
 
 
 def _describe_action(decision: Decision, write: Write | None, *, is_blocked: bool) -> str:
-    before, after = decision.replicas, decision.desired
+    before = decision.replicas
+    after = decision.desired
     if not decision.rescales:
         return f"Kept {format_replicas(before)}" if before is not None else "No decision"
     change = f"from {before} to {format_replicas(after)}"
@@ -78,7 +81,8 @@ def _list_reasons(inputs: SyncInputs, decision: Decision, metrics: Sequence[Metr
         return [f"{names} has no value{blocked}" for names in (failed[0], "a metric")]
     if decision.path is not Path.METRICS or (index := find_deciding_metric(decision)) is None:
         return [_describe_early_exit(inputs, decision)]
-    metric, constraint = metrics[index], describe_constraint(inputs, decision)
+    metric = metrics[index]
+    constraint = describe_constraint(inputs, decision)
     outcome = f", so the recommendation is {metric.replicas}"
     if extra := count_extra_pods(decision):
         outcome = f" on {extra} more {plural('pod', extra)} than replicas{outcome}"
@@ -116,7 +120,8 @@ def _describe_early_exit(inputs: SyncInputs, decision: Decision) -> str:
 def _describe_paused(inputs: SyncInputs) -> str:
     """Explain why a target stays at zero. The ScaledToZero condition shows whether the HPA scaled it there."""
     condition = inputs.observation.status.condition(SCALED_TO_ZERO)
-    zero, by_hpa = "autoscaling is paused at zero replicas", condition is not None and condition.status == "True"
+    zero = "autoscaling is paused at zero replicas"
+    by_hpa = condition is not None and condition.status == "True"
     if not inputs.autoscaler.settings.gates.zero_needs_condition:
         return f"{zero} because minReplicas is not 0"
     if (by_hpa or inputs.autoscaler.replicas_min == 0) and not inputs.autoscaler.settings.gates.can_scale_from_zero:

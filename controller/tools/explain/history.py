@@ -34,7 +34,8 @@ def merge_events(logged: Sequence[HistoryEntry], events: Iterable[PostedEvent]) 
 
 def _convert_event(event: PostedEvent) -> Iterator[HistoryEntry]:
     """Yield an Event's occurrences. An Event that was repeated records only the first and the last time."""
-    first, last = format_rfc3339_ms(event.first_ns), format_rfc3339_ms(event.last_ns)
+    first = format_rfc3339_ms(event.first_ns)
+    last = format_rfc3339_ms(event.last_ns)
     message = event.message.removeprefix(COMBINED_PREFIX)
     rescale = _RESCALE.fullmatch(message) if event.reason == "SuccessfulRescale" else None
     if rescale is None:
@@ -42,7 +43,8 @@ def _convert_event(event: PostedEvent) -> Iterator[HistoryEntry]:
             text = f"{event.reason}: {message}"
             yield HistoryEntry(first, "failure", text, is_event=True, count=event.count, last_time=last, note=text)
         return
-    size, reason = int(rescale[1]), strip_selector(rescale[2]) or "the Event gives no reason"
+    size = int(rescale[1])
+    reason = strip_selector(rescale[2]) or "the Event gives no reason"
     # The reason is the only hint at the direction. Stabilization, which gives no reason, and replica floors scale up.
     kind: EntryKind = "down" if reason.endswith(("below target", ABOVE_MAX)) else "up"
     entry = HistoryEntry(last, kind, f"Scaled to {size}: {reason}.", size, is_event=True, note=reason)
@@ -80,7 +82,8 @@ def select_decision(moment: Moment, notable: Sequence[HistoryEntry], syncs_ms: S
     forge Events, so a logged entry wins over an Event. Otherwise, the result is the last decision
     before the span ends. It is never a later sync, or a sync from more than `CONTEXT_MS` before.
     """
-    start_ms, end_ms = moment.start_ms, moment.start_ms + moment.span_ms
+    start_ms = moment.start_ms
+    end_ms = moment.start_ms + moment.span_ms
     notable = [entry for entry in notable if entry.kind != "gap"]
     near = [entry for entry in notable if start_ms - moment.span_ms <= entry.at_ms < end_ms + moment.span_ms]
     if near:

@@ -36,7 +36,8 @@ def explain_limits(inputs: SyncInputs, decision: Decision) -> tuple[str, ...]:
 
 def describe_constraint(inputs: SyncInputs, decision: Decision) -> str:
     """Return a clause about the last constraint that changed the recommended count, or "" if none did."""
-    hpa, stabilization = inputs.autoscaler, decision.stabilization
+    hpa = inputs.autoscaler
+    stabilization = decision.stabilization
     if decision.lifted_to_min:
         return f"a start from zero goes to minReplicas {hpa.replicas_min}"
     if direction := find_disabled_direction(hpa, decision):
@@ -135,7 +136,8 @@ def _describe_scale_events(inputs: SyncInputs, policy: Policy, history: History)
 
 
 def _describe_bounds(inputs: SyncInputs, limit: Limit) -> str:
-    minimum, maximum = inputs.autoscaler.replicas_min, inputs.autoscaler.spec.replicas_max
+    minimum = inputs.autoscaler.replicas_min
+    maximum = inputs.autoscaler.spec.replicas_max
     bounds = f"minReplicas {minimum}, maxReplicas {maximum}"
     if limit.reason == "DesiredWithinRange":
         if limit.limited < minimum:  # Possible when scaling up from zero.

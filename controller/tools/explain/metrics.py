@@ -56,7 +56,8 @@ def explain_metrics(inputs: SyncInputs, decision: Decision) -> tuple[MetricExpla
 
 
 def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds: bool) -> MetricExplanation:
-    evaluation, metric = decision.evaluation, inputs.autoscaler.metrics[index]
+    evaluation = decision.evaluation
+    metric = inputs.autoscaler.metrics[index]
     assert evaluation is not None  # noqa: S101  # Checked by the caller.
     result = evaluation.results[index]
     readings = inputs.observation.readings
@@ -77,7 +78,8 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
         is_empty = any(trace.series_count == 0 for trace in reading.queries)
         remedy = "" if is_empty else suggest_fix(metric, result.error, reading.origin)
         return replace(common, error=result.error, pods_used=used, pods=pods, remedy=remedy)
-    level, details = get_level(inputs, decision, index), result.details
+    level = get_level(inputs, decision, index)
+    details = result.details
     current = format_level(level, metric, level.level) if level is not None else ""
     target = format_level(level, metric, level.target) if level is not None else ""
     if isinstance(details, PerPodDetails):
@@ -86,9 +88,12 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
         lines = _describe_per_pod(details, metric, evaluation.tolerance, target, result.replicas)
         ratio = details.usage.ratio
     else:
-        lines, ratio = _describe_single_value(details, metric, evaluation.tolerance, result.replicas), details.ratio
+        lines = _describe_single_value(details, metric, evaluation.tolerance, result.replicas)
+        ratio = details.ratio
         if details.misread_milli:
-            current, target, ratio = "negative", f"{format_amount(details.target_milli)} per replica", math.inf
+            current = "negative"
+            target = f"{format_amount(details.target_milli)} per replica"
+            ratio = math.inf
         elif details.replicas is not None:
             # Show an AverageValue target as the manifest and `kubectl get hpa` do.
             target = format_amount(details.target_milli)
@@ -146,7 +151,8 @@ def _describe_single_value(
         outcome = f"a negative running sum counts as an overflow → {_format_count(math.inf, replicas)}"
         return describe_negative_series(details.misread_milli), outcome
     resource = resource_name(metric)
-    usage, target = format_amount(details.usage_milli, resource), format_amount(details.target_milli, resource)
+    usage = format_amount(details.usage_milli, resource)
+    target = format_amount(details.target_milli, resource)
     if details.replicas is None:
         first = f"{usage}; target {target}: ratio {_format_ratio(details.ratio)}"
     else:
@@ -182,12 +188,14 @@ def _format_usage(usage: Usage, resource: str) -> str:
         if resource == "cpu" and not requested.endswith("m"):
             requested += " core" if requested == "1" else " cores"
         return f"{pods} {'uses' if is_single else 'use'} {used} of {requested} requested = {usage.utilization}%"
-    total, average = format_amount(usage.total_milli, resource), format_amount(usage.average_milli, resource)
+    total = format_amount(usage.total_milli, resource)
+    average = format_amount(usage.average_milli, resource)
     return f"{pods} has {total}" if is_single else f"{pods} have {total} in total, {average} on average"
 
 
 def _format_product(ratio: float, count: int, adjective: str, replicas: int) -> str:
-    noun, product = "pod" if count == 1 else "pods", ratio * count
+    noun = "pod" if count == 1 else "pods"
+    product = ratio * count
     shown = f"{product:.5g}"
     if math.isfinite(product) and ("e" in shown or math.ceil(float(shown)) != replicas):
         shown = f"{product:.17g}"  # Show the tiny excess that made the count round up.

@@ -105,9 +105,11 @@ def build_entry(
     inputs: SyncInputs, decision: Decision, write: Write | None, blocked: BlockReason | None
 ) -> HistoryEntry:
     """Reduce a sync to an entry of the HPA's history."""
-    metrics, index = explain_metrics(inputs, decision), find_deciding_metric(decision)
+    metrics = explain_metrics(inputs, decision)
+    index = find_deciding_metric(decision)
     deciding = MetricExplanation("", "") if index is None else metrics[index]
-    effect, extra = find_binding_effect(decision), count_extra_pods(decision)
+    effect = find_binding_effect(decision)
+    extra = count_extra_pods(decision)
     notes = (
         find_error(decision, write),
         effect and effect.name,

@@ -108,8 +108,10 @@ class _Search:
     """Collects the alternatives for one sync within a decision budget."""
 
     def __init__(self, inputs: SyncInputs, decision: Decision, *, written: bool) -> None:
-        self._inputs, self._decision = inputs, decision
-        self._written, self._rescaled = written, decision.rescales and written
+        self._inputs = inputs
+        self._decision = decision
+        self._written = written
+        self._rescaled = decision.rescales and written
         # An HPA with more pods gets fewer what-if decisions.
         self._decisions_left = max(DECISIONS_MIN, min(DECISIONS_MAX, PODS_MAX // max(1, len(inputs.observation.pods))))
         self.found: list[Alternative] = []
@@ -142,11 +144,13 @@ class _Search:
             self.found.append(Alternative(description, after, desired, unless, unchanged if at_ns else None))
             if self._rescaled or desired == decision.stabilization.desired or not self._written:
                 return
-            before, unchanged = (*after, ScaleTarget(desired)), desired
+            before = (*after, ScaleTarget(desired))
+            unchanged = desired
 
     def _next_step(self, inputs: SyncInputs, unchanged: int, *, immediately: bool) -> tuple[int, int, int] | None:
         """Return (delay until the count changes, longest delay without a change, new count), or None."""
-        inputs, last_ns = store_recommendation(inputs), 0
+        inputs = store_recommendation(inputs)
+        last_ns = 0
         instants = self._expiry_delays(inputs, immediately=immediately)
         for at_ns in instants[:INSTANTS_MAX]:
             desired = self._decide(advance_clock(inputs, at_ns))
@@ -172,8 +176,10 @@ class _Search:
 
     def try_bounds(self) -> None:
         """Try wider replica bounds, or enabling a disabled direction."""
-        decision, inputs = self._decision, self._inputs
-        minimum, maximum = inputs.autoscaler.replicas_min, inputs.autoscaler.spec.replicas_max
+        decision = self._decision
+        inputs = self._inputs
+        minimum = inputs.autoscaler.replicas_min
+        maximum = inputs.autoscaler.spec.replicas_max
         count = decision.replicas or 0
         if decision.path is Path.ABOVE_MAX:
             self._add_without_count(
@@ -261,7 +267,8 @@ class _Search:
 
     def _add_threshold(self, level: MetricLevel, desired: int, base: tuple[Change, ...], *, up: bool) -> None:
         """Add the nearest threshold in one direction, either immediate or after the stabilization window."""
-        metric, rescales = self._inputs.autoscaler.metrics[level.index], self._decision.rescales
+        metric = self._inputs.autoscaler.metrics[level.index]
+        rescales = self._decision.rescales
         window_ns = self._windows_ns()[0 if up else 1]
         for later_ns in (0,) if rescales else (0, window_ns + 1):
             before = (AdvanceTime(later_ns),) if later_ns else base
@@ -270,14 +277,16 @@ class _Search:
                 continue
             threshold, count = reached
             just_short = threshold - 1 if up else threshold + 1
-            name, side = format_level_name(level, metric), "above" if up else "below"
+            name = format_level_name(level, metric)
+            side = "above" if up else "below"
             condition = f"{side} {format_level(level, metric, just_short)}"
             movement = f"{'rises' if up else 'falls'} {condition}"
             # Name a round value beyond the boundary: "at or below 210" means the same as "below 210.001".
             if level.unit != "percent" and just_short % 10:
                 beyond = threshold if threshold % 10 == 0 or resource_name(metric) else (threshold // 10 + up) * 10
                 value = format_level(level, metric, beyond)
-                condition, movement = f"at or {side} {value}", f"{'rises' if up else 'falls'} to {value}"
+                condition = f"at or {side} {value}"
+                movement = f"{'rises' if up else 'falls'} to {value}"
             description = f"{_format_change(desired, count)} if {name} {movement}"
             if rescales:
                 description = f"{count} instead of {desired} if {name} had been {condition}"
@@ -287,7 +296,8 @@ class _Search:
                 description = (
                     f"{_format_change(desired, count)} if {name} stays {condition} for {format_duration(window_ns)}"
                 )
-            after, unless = (*before, level.at(threshold)), (*before, level.at(just_short))
+            after = (*before, level.at(threshold))
+            unless = (*before, level.at(just_short))
             self.found.append(Alternative(description, after, count, unless, desired))
             return
 
@@ -296,7 +306,8 @@ class _Search:
     ) -> tuple[int, int] | None:
         """Find the nearest value that moves the count past `desired`. Return (value, count), or None."""
         upper = max(self._inputs.autoscaler.spec.replicas_max, desired)
-        near, far = level.level, 2 * (max(level.level, level.target) + 1) * (upper + 1) if up else 0
+        near = level.level
+        far = 2 * (max(level.level, level.target) + 1) * (upper + 1) if up else 0
         inputs = apply_changes(self._inputs, before)
 
         def reached(count: int) -> bool:
@@ -310,7 +321,8 @@ class _Search:
             middle = (near + far) // 2
             count = self._decide(level.apply(inputs, middle))
             if count is not None and reached(count):
-                best, far = (middle, count), middle
+                best = (middle, count)
+                far = middle
             else:
                 near = middle
         return best
@@ -319,13 +331,16 @@ class _Search:
         """Return the scale-up and scale-down stabilization windows."""
         if self._inputs.autoscaler.is_legacy:
             return UPSCALE_FORBIDDEN_WINDOW_NS, DOWNSCALE_FORBIDDEN_WINDOW_NS
-        settings, behavior = self._inputs.autoscaler.settings, self._inputs.autoscaler.spec.behavior
+        settings = self._inputs.autoscaler.settings
+        behavior = self._inputs.autoscaler.spec.behavior
         return (0, settings.downscale_stabilization_ns) if behavior is None else get_windows_ns(behavior, settings)
 
     def _expiry_delays(self, inputs: SyncInputs, *, immediately: bool) -> list[int]:
         """Return the sorted delays, in nanoseconds, at which a window, policy period or initialization period ends."""
-        settings, behavior = inputs.autoscaler.settings, inputs.autoscaler.spec.behavior
-        now, history = inputs.now, inputs.history
+        settings = inputs.autoscaler.settings
+        behavior = inputs.autoscaler.spec.behavior
+        now = inputs.now
+        history = inputs.history
         # Of several equal recommendations, only the newest matters.
         last = {
             past.replicas: past.at_ns for past in sorted(history.recommendations or (), key=lambda past: past.at_ns)

@@ -51,8 +51,10 @@ class HpaHistory:
     ) -> None:
         """Take a snapshot of the HPA `namespace/name`. `events_error` says why Events are missing, or is ""."""
         self.syncs = log.get_recent(key, syncs_max)
-        self._unread_summaries, self._unread_inputs = log.get_summaries(key), log.get_notable(key)
-        self._events, self._events_error = events, events_error
+        self._unread_summaries = log.get_summaries(key)
+        self._unread_inputs = log.get_notable(key)
+        self._events = events
+        self._events_error = events_error
 
     @cached_property
     def _logged(self) -> list[HistoryEntry]:
@@ -85,12 +87,15 @@ class HpaHistory:
     def query(self, query: HistoryQuery, now_ns: int) -> HistoryReport:
         """List the decisions since a time, or select one decision and list those around it."""
         latest_ms = now_ns // 1_000_000 + _CLOCK_SKEW_MAX_MS
-        start_ms, end_ms = query.since or 0, latest_ms
+        start_ms = query.since or 0
+        end_ms = latest_ms
         if query.at is not None:
-            start_ms, end_ms = query.at - CONTEXT_MS, query.at + query.span + CONTEXT_MS
+            start_ms = query.at - CONTEXT_MS
+            end_ms = query.at + query.span + CONTEXT_MS
         start, end = (bisect_left(self.syncs, at_ms, key=_get_time_ms) for at_ms in (start_ms, end_ms))
         routine = [sync.decode().build_entry() for sync in self.syncs[start:end]]
-        notable, selected = self.list_notable(start_ms, end_ms), None
+        notable = self.list_notable(start_ms, end_ms)
+        selected = None
         if query.at is not None:
             at_ms = select_decision(Moment(query.at, query.span), notable, [entry.at_ms for entry in routine])
             selected = next((entry for entry in (*notable, *routine) if entry.at_ms == at_ms), None)

@@ -51,7 +51,8 @@ class PreflightChecks:
         """Run the checks once. If that fails, keep the previous findings."""
         try:
             server = await self._get_server_info()
-            hpas, gates = list(self._autoscalers), self._get_settings().gates
+            hpas = list(self._autoscalers)
+            gates = self._get_settings().gates
             findings = await asyncio.to_thread(check_cluster, server, hpas, gates, self._from_apis)
         except ApiError as error:
             _log.debug("failed to run preflight checks", error=str(error))
@@ -95,9 +96,11 @@ def check_cluster(
         elif finding.severity == "problem" and finding.code != Code.SCALING_INACTIVE:
             by_code[finding.code].append(finding)
     for code, findings in by_code.items():
-        text, remedy = format_count("HPA", {item.about for item in findings}), "run `hpa-controller doctor -A`"
+        text = format_count("HPA", {item.about for item in findings})
+        remedy = "run `hpa-controller doctor -A`"
         # The health endpoint needs no credentials, so it names HPAs but does not quote their fields.
         if code == Code.PAUSED_AT_ZERO:
-            text, remedy = f"{text}: {findings[0].text}", "to resume, run `kubectl scale --replicas=1` on the target"
+            text = f"{text}: {findings[0].text}"
+            remedy = "to resume, run `kubectl scale --replicas=1` on the target"
         named[code.value] = Finding(code, f"found in {text}", remedy)
     return named

@@ -209,7 +209,8 @@ class Lab:
             self._faults.step()
             if self._restarting is not None and self._restarting.done():
                 self._restarting.result()
-            elapsed_s, observed_s = self._loop.time() - observed_s, self._loop.time()
+            elapsed_s = self._loop.time() - observed_s
+            observed_s = self._loop.time()
             for view in self.snapshot():
                 self._stats.setdefault(view.key, ReplicaStats()).observe(view, elapsed_s)
             await asyncio.sleep(self._tick_s)
@@ -269,7 +270,8 @@ class Lab:
         return list(loads.values())
 
     def _build_view(self, hpa: Object, pods: Sequence[Object]) -> HpaView:
-        namespace, spec = hpa["metadata"]["namespace"], hpa["spec"]
+        namespace = hpa["metadata"]["namespace"]
+        spec = hpa["spec"]
         target = _get_target(hpa)
         load = self._loads.get((namespace, target.kind, target.name))
         stats = self._traffic.stats[namespace, load.name] if load else LoadStats()

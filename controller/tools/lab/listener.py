@@ -49,7 +49,8 @@ class LoopbackServer(ABC):
         if self._runner is not None:
             raise RuntimeError(f"already listening on 127.0.0.1:{self.port}")
         listener = socket.create_server(("127.0.0.1", self.port))
-        self.port, self._descriptor = listener.getsockname()[1], listener.fileno()
+        self.port = listener.getsockname()[1]
+        self._descriptor = listener.fileno()
         server = web.Server(self.handle, handler_cancellation=True, keepalive_timeout=_KEEP_ALIVE_S, access_log=None)
         tolerate_malformed_requests(server)
         self._runner = web.ServerRunner(server, shutdown_timeout=_SHUTDOWN_S)
@@ -58,7 +59,8 @@ class LoopbackServer(ABC):
 
     async def stop(self) -> None:
         """Stop listening and reset all connections. Safe to call twice."""
-        runner, self._runner = self._runner, None
+        runner = self._runner
+        self._runner = None
         if runner is None or runner.server is None:
             return
         await stop_accepting(self._descriptor)

@@ -204,7 +204,8 @@ def serve(
     """Simulate a service for `step_s` seconds. `running` holds (pod, is ready, counters) for each running pod."""
     ready = [(pod, counters) for pod, is_ready, counters in running if is_ready]
     share = rate / len(ready) if ready else 0.0
-    cost, idle = parse_quantity(service.cpu_per_request), parse_quantity(service.idle_cpu)
+    cost = parse_quantity(service.cpu_per_request)
+    idle = parse_quantity(service.idle_cpu)
     served = 0.0
     for pod, counters in ready:
         limit = get_container_resource(pod["spec"]["containers"][0], "limits", "cpu")

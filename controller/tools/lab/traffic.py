@@ -52,13 +52,18 @@ class PodMeter:
 
     def read(self, pods: Iterable[Object], counters_by_uid: Mapping[str, PodCounters]) -> None:
         """Scrape the running pods, and drop the metrics of all other pods."""
-        clock, feed = self._cluster.clock, self._cluster.metrics
-        now_s, timestamp = clock.monotonic_s(), clock.timestamp()
-        before, self._readings, self.rates = self._readings, {}, {}
+        clock = self._cluster.clock
+        feed = self._cluster.metrics
+        now_s = clock.monotonic_s()
+        timestamp = clock.timestamp()
+        before = self._readings
+        self._readings = {}
+        self.rates = {}
         nodes: dict[str, dict[str, float]] = {}
         measured = {}
         for pod in pods:
-            metadata, uid = pod["metadata"], pod["metadata"]["uid"]
+            metadata = pod["metadata"]
+            uid = pod["metadata"]["uid"]
             counters = counters_by_uid.get(uid) or PodCounters(cpu_s=IDLE_CPU * now_s)
             self._readings[uid] = CounterSample(now_s, counters.cpu_s, counters.requests)
             last = before.get(uid)
@@ -130,7 +135,8 @@ class Traffic:
     def step(self) -> None:
         """Simulate the time since the previous step."""
         now_s = self._cluster.clock.monotonic_s()
-        step_s, at_s = now_s - self._last_s, now_s - self._start_s
+        step_s = now_s - self._last_s
+        at_s = now_s - self._start_s
         self._last_s = now_s
         running = [pod for pod in self._cluster.view("pods") if pod["status"].get("phase") == "Running"]
         for load in self._loads:
@@ -195,7 +201,8 @@ class Traffic:
         return served.key if served else None
 
     def _apply_load(self, load: Load, at_s: float, step_s: float, running: Sequence[Object]) -> None:
-        spec, total = load.spec, self.stats[load.namespace, load.name]
+        spec = load.spec
+        total = self.stats[load.namespace, load.name]
         pods = self.select_pods(load.namespace, spec.target, running)
         workers = [
             (pod, is_ready(pod), self._counters.setdefault(pod["metadata"]["uid"], PodCounters())) for pod in pods
@@ -232,8 +239,11 @@ class Traffic:
 
     def _publish_series(self, load: Load, pods: Sequence[Object]) -> None:
         """Publish the metrics that a `service` or `queue` load names."""
-        feed, namespace, stats = self._cluster.metrics, load.namespace, self.stats[load.namespace, load.name]
-        service, queue = load.spec.service, load.spec.queue
+        feed = self._cluster.metrics
+        namespace = load.namespace
+        stats = self.stats[load.namespace, load.name]
+        service = load.spec.service
+        queue = load.spec.queue
         if queue is not None:
             series = queue.external_metric
             feed.update_external(namespace, series.name, self._build_sample(stats.backlog, series.labels))
@@ -246,7 +256,8 @@ class Traffic:
 
     def _publish_equivalent(self, load: Load, pods: Sequence[Object]) -> None:
         """Publish every metric of the target's HPAs for an `equivalent` load."""
-        feed, amount = self._cluster.metrics, self.stats[load.namespace, load.name].rate
+        feed = self._cluster.metrics
+        amount = self.stats[load.namespace, load.name].rate
         ready = sum(map(is_ready, pods))
         for hpa in self._cluster.view(HPAS, load.namespace):
             reference = hpa["spec"]["scaleTargetRef"]
@@ -271,7 +282,8 @@ class Traffic:
     ) -> None:
         if not isinstance(metric, PodsMetric | ObjectMetric | ExternalMetric):
             return
-        name, labels = metric.metric.name, build_matching_labels(metric.metric.selector)
+        name = metric.metric.name
+        labels = build_matching_labels(metric.metric.selector)
         value = compute_metric_value(metric, amount, ready)
         if isinstance(metric, PodsMetric):
             self._publish_pods_metric(name, labels, [(pod, value) for pod in pods])
@@ -299,7 +311,8 @@ class Traffic:
         """Return the custom metrics key of an object. The plural of an unknown kind is guessed."""
         resource = self.find_resource(described) or self.find_resource(LocalReference(described.kind, described.name))
         if resource is None:
-            plural, group = f"{described.kind.lower()}s", described.api_version.rpartition("/")[0]
+            plural = f"{described.kind.lower()}s"
+            group = described.api_version.rpartition("/")[0]
             return ObjectKey(f"{plural}.{group}" if group else plural, namespace, described.name)
         is_namespaced = self._cluster.registry.get(resource).namespaced
         return ObjectKey(resource, namespace if is_namespaced else "", described.name)

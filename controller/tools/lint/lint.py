@@ -216,14 +216,16 @@ class _ManifestSet:
 
     def build_snapshot(self, admissions: Sequence[Admission], gates: Gates) -> Snapshot:
         """Describe HPAs that have the same namespace and different names, and the workloads in that namespace."""
-        first, hpas = admissions[0].document, [_decode_hpa(item) for item in admissions]
+        first = admissions[0].document
+        hpas = [_decode_hpa(item) for item in admissions]
         workloads: dict[TargetKey, Workload] = {
             (item.group, item.kind, first.namespace, item.name): workload
             for item, workload in self._workloads.items()
             if _share_namespace(self.get_namespace(first), item)
         }
         for hpa, admission in zip(hpas, admissions, strict=True):
-            target, key = self.targets[admission.document], get_target_key(hpa)
+            target = self.targets[admission.document]
+            key = get_target_key(hpa)
             if target is not None:
                 workloads.pop((target.group, target.kind, first.namespace, target.name), None)
             autoscalers = tuple(self._list_autoscalers(admission.document, hpa.spec.target))
@@ -234,7 +236,8 @@ class _ManifestSet:
 
     def _find_target(self, admission: Admission) -> Document | None:
         """Find the target's manifest in the HPA's namespace. An omitted namespace matches if it is unambiguous."""
-        reference, namespace = admission.stored["spec"]["scaleTargetRef"], admission.document.namespace
+        reference = admission.stored["spec"]["scaleTargetRef"]
+        namespace = admission.document.namespace
         group = reference.get("apiVersion", "").rpartition("/")[0]
         # The last definition wins, as with `kubectl apply`. Overlays repeat names, so prefer the HPA's own file.
         candidates = [
@@ -262,7 +265,8 @@ class _ManifestSet:
 
 def _decode_hpa(admission: Admission) -> HorizontalPodAutoscaler:
     """Decode an HPA as the informer does. If it is invalid, only its name and its target are kept."""
-    document, reference = admission.document, admission.stored["spec"]["scaleTargetRef"]
+    document = admission.document
+    reference = admission.stored["spec"]["scaleTargetRef"]
     if not admission.errors:
         with suppress(DecodeError):
             metadata = {"name": "", **admission.stored["metadata"]}
@@ -344,11 +348,14 @@ def _build_result(admission: Admission, target: Document | None, findings: Seque
 
 def _locate(finding: Finding, admission: Admission, target: Document | None) -> LintMessage:
     """Map a finding's field to a line of the HPA or of its target."""
-    path, document, line = finding.path, admission.document, admission.find_line(finding.path)
+    path = finding.path
+    document = admission.document
+    line = admission.find_line(finding.path)
     if finding.is_in_target and target is not None:
         if finding.container:
             path = (*_find_container(target, path, finding.container), "resources", "requests")
-        document, line = target, find_nearest_line(target.root, path[:-2] if finding.container else path)
+        document = target
+        line = find_nearest_line(target.root, path[:-2] if finding.container else path)
     code = _LINT_CODES.get(finding.code, finding.code).value
     return LintMessage(document.file, line, format_path(path), code, format_message(finding))
 

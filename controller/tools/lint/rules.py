@@ -234,7 +234,8 @@ def check_same_name(admission: Admission, first: Admission) -> Iterator[Finding]
 
 def check_missing_target(admission: Admission, unscaled: Sequence[Document]) -> Iterator[Finding]:
     """Warn if the target is absent but a similar workload is present. Otherwise, it is probably defined elsewhere."""
-    reference, hpa = admission.stored["spec"]["scaleTargetRef"], admission.document
+    reference = admission.stored["spec"]["scaleTargetRef"]
+    hpa = admission.document
     by_name = {item.name: item for item in unscaled}
     similar = difflib.get_close_matches(reference["name"], by_name, n=1, cutoff=_SIMILAR_NAME)
     intended = by_name.get(similar[0] if similar else hpa.name)

@@ -166,7 +166,8 @@ class Decoder:
             return self._record_mismatch(node, path, _EXPECTED[Scalar.QUANTITY])
         text = node.value.strip() if isinstance(node.value, str) else node.value.text
         try:
-            parsed, stored = quantity.parse(text), quantity.to_stored_form(text)
+            parsed = quantity.parse(text)
+            stored = quantity.to_stored_form(text)
         except quantity.QuantityError as error:
             self.mismatches.append(Mismatch(path, node.line, str(error)))
             return ""
@@ -193,7 +194,9 @@ def _is_time(text: str) -> bool:
     matched = _TIME.fullmatch(text)
     if matched is None:
         return False
-    year, month, day = int(matched[1]), int(matched[2]), int(matched[3])
+    year = int(matched[1])
+    month = int(matched[2])
+    day = int(matched[3])
     try:
         # Go accepts year 0 but Python does not. Year 400 has the same calendar.
         dt.date(year or 400, month, day)

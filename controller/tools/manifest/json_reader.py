@@ -50,7 +50,8 @@ def read_value(text: str, start: int, line: int, *, raw_numbers: bool = False) -
 
 def _find_token_lines(text: str, start: int, line: int) -> Iterator[int]:
     for token in _TOKEN.finditer(text, start):
-        line, start = line + text.count("\n", start, token.start()), token.start()
+        line = line + text.count("\n", start, token.start())
+        start = token.start()
         yield line
 
 
@@ -62,7 +63,8 @@ def _build_node(value: Any, lines: Iterator[int], depth: int, *, raw_numbers: bo
         case tuple():
             fields: dict[str, Node] = {}
             for raw_key, item in value:
-                key, key_line = _replace_surrogates(raw_key), next(lines)
+                key = _replace_surrogates(raw_key)
+                key_line = next(lines)
                 child = _build_node(item, lines, depth + 1, raw_numbers=raw_numbers)
                 fields[key] = Node(child.value, key_line, fields[key].line if key in fields else 0)
             return Node(fields, line)

@@ -197,7 +197,8 @@ def _read_limited(name: str, opened: BinaryIO) -> bytes:
 
 def _parse_stream(text: str) -> Iterator[Node | ParseError]:
     """Parse as JSON if the input starts with a brace. Like kubectl, fall back to YAML unless two values parsed."""
-    position, line = 0, 1
+    position = 0
+    line = 1
     failure: ParseError | None = None
     if text.lstrip().startswith("{"):
         count = 0
@@ -223,7 +224,8 @@ def _parse_stream(text: str) -> Iterator[Node | ParseError]:
 def _parse_yaml_stream(text: str, first_line: int, json_failure: ParseError | None) -> Iterator[Node | ParseError]:
     """Parse YAML documents. If the first looks like JSON and fails, report `json_failure` instead."""
     for chunk, line in _split_yaml(text, first_line):
-        json_error, json_failure = json_failure, None
+        json_error = json_failure
+        json_failure = None
         try:
             node = _parse_yaml(chunk, line)
         except ParseError as error:
@@ -262,11 +264,13 @@ def _find_encoding_error(text: str, line: int) -> ParseError | None:
 
 def _split_yaml(text: str, first_line: int) -> Iterator[tuple[str, int]]:
     """Yield each document with its first line. A `---` followed by content is kept so that it can be rejected."""
-    begin, line = 0, first_line
+    begin = 0
+    line = first_line
     for matched in _SEPARATOR_LINE.finditer(text):
         yield text[begin : matched.start()], line
         rest = matched[1].strip()
-        previous, begin = begin, matched.end() if not rest or rest.startswith("#") else matched.start()
+        previous = begin
+        begin = matched.end() if not rest or rest.startswith("#") else matched.start()
         line += text.count("\n", previous, begin)
     yield text[begin:], line
 
@@ -308,7 +312,8 @@ def _get_items(node: Node) -> Node | None:
 
 def _validate_list_kind(node: Node) -> str:
     """Return the reason kubectl would reject a List, or "". Custom resource groups are assumed to exist."""
-    api_version, kind = get_string(node, "apiVersion"), get_string(node, "kind")
+    api_version = get_string(node, "apiVersion")
+    kind = get_string(node, "kind")
     group = api_version.rpartition("/")[0]
     if not api_version:
         written = find(node, ("apiVersion",))

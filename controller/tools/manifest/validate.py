@@ -70,7 +70,8 @@ def validate_spec(spec: dict[str, Any], gates: Gates) -> list[FieldError]:
 
 
 def _validate_replicas(spec: dict[str, Any], path: Path, *, scale_to_zero: bool) -> Iterator[FieldError]:
-    minimum, maximum = spec["minReplicas"], spec["maxReplicas"]
+    minimum = spec["minReplicas"]
+    maximum = spec["maxReplicas"]
     if minimum < (0 if scale_to_zero else 1):
         fix = "0 or more" if scale_to_zero else "1 or more"
         if minimum == 0:
@@ -254,7 +255,9 @@ def _validate_scaling_rules(rules: dict[str, Any], path: Path) -> Iterator[Field
 
 
 def _validate_scaling_policy(policy: dict[str, Any], path: Path) -> Iterator[FieldError]:
-    kind, value, period_s = policy["type"], policy["value"], policy["periodSeconds"]
+    kind = policy["type"]
+    value = policy["value"]
+    period_s = policy["periodSeconds"]
     if kind not in POLICY_TYPES:
         yield FieldError((*path, "type"), NOT_SUPPORTED, f"{kind!r} is not one of {', '.join(POLICY_TYPES)}")
     if value <= 0:
@@ -307,7 +310,8 @@ def find_duplicate_owners(owners: Sequence[Mapping[str, Any]]) -> dict[int, int]
 
 
 def _validate_identity(metadata: dict[str, Any]) -> Iterator[FieldError]:
-    prefix, name = metadata.get("generateName", ""), metadata.get("name", "")
+    prefix = metadata.get("generateName", "")
+    name = metadata.get("name", "")
     if prefix:
         yield from _report_invalid(("metadata", "generateName"), names.validate_dns_subdomain(prefix, prefix=True))
         # The API server generates the name before validating it.

@@ -109,7 +109,8 @@ class _Composer:
     def _parse_node(self, event: Any) -> Node:
         if isinstance(event, yaml.AliasEvent):
             return self._resolve_alias(event)
-        before, deepest = self._values, self._deepest
+        before = self._values
+        deepest = self._deepest
         self._values += 1
         if event.anchor:
             self._anchors[event.anchor] = None
@@ -151,7 +152,8 @@ class _Composer:
             if self._is_merge(event):
                 fields.update(self._merge(next(self._events)))
                 continue
-            key, line = self._parse_key(event), self._get_line(event)
+            key = self._parse_key(event)
+            line = self._get_line(event)
             fields[key] = Node(self._parse_node(next(self._events)).value, line, key_lines.get(key, 0))
             key_lines[key] = line
         return Node(fields, self._get_line(start))

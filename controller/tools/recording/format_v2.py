@@ -138,7 +138,8 @@ class RecordingEncoder(msgspec.Struct, frozen=True):
 
     def encode_sync(self, sync: SyncRecord) -> bytes:
         """Return the line for a sync. Raises `ValueError` if a string contains a lone surrogate."""
-        observation, scale = sync.observation, sync.observation.scale
+        observation = sync.observation
+        scale = sync.observation.scale
         templates: dict[int, int] = {}
         requests: list[PodRequests] = []
         pods = []

@@ -93,7 +93,9 @@ class V1Source:
         """Read the header. Raises `RecordingError` if the file is unreadable."""
         self._recording = Recording(path)
         header = self._recording.header
-        self.name, self.about, self.settings = header.name, header.about, build_settings(header)
+        self.name = header.name
+        self.about = header.about
+        self.settings = build_settings(header)
         metadata = header.hpa.get("metadata")
         found = metadata if isinstance(metadata, dict) else {}
         self.hpa = f"{found.get('namespace') or 'default'}/{found.get('name') or header.name}"
@@ -107,7 +109,8 @@ class V1Source:
 
     def frames(self, variants: Sequence[Variant]) -> Iterator[Frame]:
         """Yield every sync, stopping at the first malformed line."""
-        path, header = self._recording.path, self._recording.header
+        path = self._recording.path
+        header = self._recording.header
         try:
             replays = [Replay(header, variant.get_settings(self.settings), variant) for variant in variants]
         except DecodeError as error:
@@ -133,11 +136,13 @@ class V2Source:
             if known != path:
                 self.notes.append(f"{path}: skipped: duplicate of {known} (part {header.part} of run {header.run})")
         self._parts = [by_number[number] for number in sorted(by_number)]
-        (first_path, first), (_, last) = self._parts[0], self._parts[-1]
+        (first_path, first) = self._parts[0]
+        (_, last) = self._parts[-1]
         self.name = first.run
         files = "" if len(self._parts) == 1 else f", {len(self._parts)} files"
         self.about = f"{first.program} since {first.start}{files}"
-        self.hpa, self.settings = first.hpa, first.settings
+        self.hpa = first.hpa
+        self.settings = first.settings
         if last.part - first.part + 1 != len(self._parts):
             self.notes.append(f"{first_path.parent}: partial: some files of run {self.name} are missing")
 
@@ -187,7 +192,8 @@ class V2Source:
                     elif skipped == DAMAGED_LINES_SHOWN + 1:
                         self.notes.append(f"{path}:{number}: partial: skipping this and all further malformed lines")
                     continue
-                before, monotonic_ns = previous.get(tick.hpa), tick.now.monotonic_ns
+                before = previous.get(tick.hpa)
+                monotonic_ns = tick.now.monotonic_ns
                 if before is not None and monotonic_ns <= before:
                     raise RecordingError(
                         f"{path}:{number}: the sync of {printable(tick.hpa)} at {monotonic_ns} ns "
@@ -301,7 +307,8 @@ def check_source(source: ReplaySource, variant: Variant) -> CheckResult:
             result.lines.extend(f"    {difference}" for difference in differences)
     if (more := result.differing - DIFFERING_TICKS_SHOWN) > 0:
         result.lines.append(f"  and {more} more {plural('tick', more)}")
-    result.notes, result.damaged = source.notes, bool(source.skipped_lines)
+    result.notes = source.notes
+    result.damaged = bool(source.skipped_lines)
     return result
 
 

@@ -78,7 +78,8 @@ class Replay:
             settings or build_settings(header),
             metadata.generation or 0,
         )
-        self._variant, self._extensions = variant, parse_extensions(metadata.annotations or {})
+        self._variant = variant
+        self._extensions = parse_extensions(metadata.annotations or {})
         self._set_spec(self._autoscaler.spec)
         self._start_ns = convert_field("start", parse_rfc3339, header.start)
         self._status = convert_field("hpa.status", parse_status, header.hpa.get("status"))
@@ -103,7 +104,8 @@ class Replay:
         decision = self.inputs.decide()
         self.write = _simulate_write(tick.scale.update_errors or []) if decision.rescales else None
         result = conclude(self._autoscaler, self._status, decision, self.write, now)
-        self._history, self._status = result.history, result.status
+        self._history = result.history
+        self._status = result.status
         outcome = build_outcome(result)
         if outcome is None:
             raise DecodeError("a timestamp is out of range", "hpa.status")

@@ -140,7 +140,8 @@ class _Chart:
         if len(self.points) >= self._syncs_max:
             self.omitted += 1
             return
-        inputs, decision = frame.inputs, frame.syncs[0].decision
+        inputs = frame.inputs
+        decision = frame.syncs[0].decision
         point = build_point(inputs.now.wall_ns, inputs.autoscaler.spec, inputs.observation.pods, decision, frame.write)
         self.points.append(point)
         for column, variant in zip(self.variant_replicas, row.variants, strict=True):
@@ -202,7 +203,8 @@ class Report:
         return render_report(title, sections, [*([CAVEAT] if self._variants else []), *self._notes, *self.partial()])
 
     def _describe(self, recording: str, chart: _Chart) -> Iterator[str]:
-        start, end = format_utc(chart.points[0].at_ms), format_utc(chart.points[-1].at_ms)
+        start = format_utc(chart.points[0].at_ms)
+        end = format_utc(chart.points[-1].at_ms)
         yield f"Recording {recording}: {len(chart.points)} syncs from {start} to {end} UTC."
         for variant, stats in zip(self._variants, chart.variant_stats, strict=True):
             text = (

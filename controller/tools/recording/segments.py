@@ -82,7 +82,9 @@ class SegmentWriter:
         """Finish and fsync the current file. The next `append` starts a new file. Raises `OSError` on failure."""
         if self._file is None:
             return
-        file, self._file, self.path = self._file, None, None
+        file = self._file
+        self._file = None
+        self.path = None
         with contextlib.closing(file):
             file.write(self._compressor.flush(zlib.Z_FINISH))
             os.fsync(file.fileno())
@@ -93,7 +95,9 @@ class SegmentWriter:
         self._make_room(self._file_bytes_max)
         path.touch(mode=0o600, exist_ok=False)
         file = path.open("wb", buffering=0)
-        self._file, self._size, self._has_lines = file, 0, False
+        self._file = file
+        self._size = 0
+        self._has_lines = False
         compressor = zlib.compressobj(_FAST, zlib.DEFLATED, _GZIP)
         try:
             self._write(compressor.compress(self._header(part)) + compressor.flush(zlib.Z_SYNC_FLUSH))
@@ -102,7 +106,9 @@ class SegmentWriter:
             file.close()
             path.unlink(missing_ok=True)
             raise
-        self._compressor, self._part, self.path = compressor, part, path
+        self._compressor = compressor
+        self._part = part
+        self.path = path
 
     def _make_room(self, file_bytes: int) -> None:
         """Delete the oldest recordings until the current file can grow to `file_bytes`."""

@@ -76,7 +76,8 @@ async def describe_candidates(resolver: Resolver, workload: Workload, names: lis
         except UnresolvedError as error:
             return error
 
-    results, candidates = await asyncio.gather(*map(resolve, names)), []
+    results = await asyncio.gather(*map(resolve, names))
+    candidates = []
     rules = build_rules_file([item for item in results if isinstance(item, Definition)])
     async with resolver.open_router(workload, rules) as router:
         for name, result in zip(names, results, strict=True):
@@ -84,9 +85,12 @@ async def describe_candidates(resolver: Resolver, workload: Workload, names: lis
                 candidates.append(Candidate(name, notes=(str(result),)))
                 continue
             try:
-                per_pod, notes = (await run_trial(router, workload, result, "1")).per_pod, result.warnings
+                per_pod = (await run_trial(router, workload, result, "1")).per_pod
+                notes = result.warnings
             except UnresolvedError as error:
-                per_pod, notes = None, (str(error),)
-            kind, is_rate = "Pods" if result.is_per_pod else "External", result.name.endswith("_per_second")
+                per_pod = None
+                notes = (str(error),)
+            kind = "Pods" if result.is_per_pod else "External"
+            is_rate = result.name.endswith("_per_second")
             candidates.append(Candidate(name, kind, result.query, per_pod, is_rate, result.rule is not None, notes))
     return sorted(candidates, key=lambda item: item.per_pod is None)

@@ -74,7 +74,8 @@ def combine(selection: Selection, kind: SeriesType, workload: Workload, targets:
     Raises:
         UnresolvedError: The data allows several readings that give different values.
     """
-    name, is_counter = selection.given.name, bool(kind.is_counter)
+    name = selection.given.name
+    is_counter = bool(kind.is_counter)
     _keep_one_cluster(selection, workload)
     _drop_second_measurements(selection, is_counter=is_counter)
     if not selection.is_written:
@@ -162,7 +163,8 @@ def _drop_second_measurements(selection: Selection, *, is_counter: bool) -> None
 
 def _check_dimensions(selection: Selection, *, is_counter: bool) -> None:
     """Ask for a matcher if a label separates series that are not parts of one load."""
-    series, is_own = selection.series, bool(selection.owner_label)
+    series = selection.series
+    is_own = bool(selection.owner_label)
     # A job with the workload's name may export many things. A proxy's `service` can look like a target label.
     is_named = bool(selection.name_label) and selection.name_label not in selection.target_labels - {"service"}
     chosen = [matcher.label for matcher in selection.selector.matchers]
@@ -183,7 +185,8 @@ def _check_dimensions(selection: Selection, *, is_counter: bool) -> None:
 
 def _check_owner(plan: Plan) -> None:
     """Ask for a matcher if nothing links the series to the workload, and they look like another workload's own."""
-    selection, series = plan.selection, plan.selection.series
+    selection = plan.selection
+    series = plan.selection.series
     if selection.owner_label or selection.name_label or selection.given.matchers:
         return
     subjects = [label for label in _list_dimensions(selection) if not _PART_LABEL.search(label)]
@@ -254,7 +257,8 @@ def _find_copy_labels(plan: Plan) -> tuple[str, ...]:
 
 def _judge_endpoints(one: Series, other: Series, plan: Plan) -> str:
     """Return `copy`, `part`, `idle`, `unknown` or `conflict` for two series of different endpoints."""
-    likeness, is_same_job = compare(one, other, is_counter=plan.is_counter), one.get("job") == other.get("job")
+    likeness = compare(one, other, is_counter=plan.is_counter)
+    is_same_job = one.get("job") == other.get("job")
     if plan.selection.owner_label:
         if _get_host(one) == _get_host(other):  # Two processes of the pod.
             return "part" if is_same_job or likeness == "different" else "unknown"
@@ -296,7 +300,8 @@ def _check_shared_gauge(plan: Plan, workload: Workload) -> None:
 
 def _describe(plan: Plan, kind: SeriesType) -> None:
     selection = plan.selection
-    evidence, name = selection.evidence, selection.given.name
+    evidence = selection.evidence
+    name = selection.given.name
     if kind.is_counter is not None:
         scraped = f", scraped every {plan.interval_s}s" if plan.interval_s else ""
         evidence.append(f"{name} is a {'counter' if plan.is_counter else 'gauge'} ({kind.reason}){scraped}")
@@ -325,7 +330,9 @@ def _describe(plan: Plan, kind: SeriesType) -> None:
 
 def _add_guard(plan: Plan, workload: Workload, targets: Sequence[Series]) -> Plan:
     """Read an absent series as 0 if it can be absent while idle, and `up` can tell that from a dead exporter."""
-    selection, series, label = plan.selection, plan.selection.series, plan.selection.pod_label
+    selection = plan.selection
+    series = plan.selection.series
+    label = plan.selection.pod_label
     sources = {(item.get("job"), item.get("instance")) for item in series}
     own = [up for up in targets if (up.get("job"), up.get("instance")) in sources]
     if own and all(has_own_timestamps(series, up) for up in own):  # `up` says nothing about when such samples are due.
@@ -375,5 +382,6 @@ def _find_exporter(
     for label, value in get_shared_labels(own).items():
         narrower = [up for up in found if up.get(label) == value]
         if len(narrower) < len(found) and not VOLATILE_LABEL.search(label):
-            guard, found = [*guard, Matcher(label, "=", value)], narrower
+            guard = [*guard, Matcher(label, "=", value)]
+            found = narrower
     return guard, found if len(found) == len(own) else []

@@ -105,13 +105,17 @@ def explain_rule_need(settings: SourceSettings, missing: Mapping[str, str]) -> s
 
 def define(plan: Plan, workload: Workload, settings: SourceSettings) -> Definition:
     """Render a plan as an annotation if the controller allows that, and otherwise as a rule."""
-    selection, forced = plan.selection, get_forced_labels(workload, settings)
-    shared, pod_label, name = get_shared_labels(selection.series), selection.pod_label, selection.given.name
+    selection = plan.selection
+    forced = get_forced_labels(workload, settings)
+    shared = get_shared_labels(selection.series)
+    pod_label = selection.pod_label
+    name = selection.given.name
     missing = {label: value for label, value in forced.items() if shared.get(label) != value}
     reason = explain_rule_need(settings, missing) or ("it needs a join" if selection.is_joined else "")
     if not reason and not re.fullmatch(r"[\w:]+", "".join((name, pod_label, *plan.copy_labels))):
         reason = "an annotation cannot use names with dots"
-    evidence, warnings = list(selection.evidence), list(selection.warnings)
+    evidence = list(selection.evidence)
+    warnings = list(selection.warnings)
     if not reason and plan.guard is not None and not forced.items() <= plan.guard_labels.items():
         plan = msgspec.structs.replace(plan, guard=None)
         warnings.append(
@@ -168,7 +172,8 @@ def render_total(plan: Plan, across_pods: str = "", workload: Workload | None = 
 
 
 def _match_pods(plan: Plan, workload: Workload) -> Matcher:
-    label, pattern = plan.selection.pod_label, build_pod_name_pattern(workload.target)
+    label = plan.selection.pod_label
+    pattern = build_pod_name_pattern(workload.target)
     is_usual = all(re.fullmatch(pattern, pod.name) for pod in workload.pods)
     return Matcher(label, "=~", pattern if is_usual else f"{workload.target.name}-.+")
 
@@ -182,7 +187,9 @@ def _render(
     operation: str = "",
 ) -> str:
     """Render a plan. Leave out the `implied` matchers, let the controller supply `templated`, and add `fixed`."""
-    selection, omitted, added = plan.selection, {*implied, templated}, tuple(fixed)
+    selection = plan.selection
+    omitted = {*implied, templated}
+    added = tuple(fixed)
 
     def select(name: str, matchers: Iterable[Matcher], *, is_scoped: bool) -> str:
         kept = tuple(item for item in dict.fromkeys(matchers) if item not in omitted or not is_scoped)
@@ -198,7 +205,8 @@ def _render(
         query = f"{query} * on (job, instance) group_left ({pod}) max by (job, instance, {pod}) ({info})"
     if plan.copy_labels:
         query = f"max without ({', '.join(map(format_label, plan.copy_labels))}) ({query})"
-    by, total = f" by ({pod}) " if pod else "", "avg" if plan.is_average else "sum"
+    by = f" by ({pod}) " if pod else ""
+    total = "avg" if plan.is_average else "sum"
     query = f"max(sum by (instance) ({query}))" if operation == "max" else f"{total}{by}({query})"
     if plan.guard is None:
         return query

@@ -120,7 +120,8 @@ class Selection(msgspec.Struct):
 
     def keep(self, matcher: Matcher) -> bool:
         """Add a matcher, and return whether it excludes a series."""
-        count, self.series = len(self.series), [item for item in self.series if matches(matcher, item.labels)]
+        count = len(self.series)
+        self.series = [item for item in self.series if matches(matcher, item.labels)]
         self.matchers.append(matcher)
         return len(self.series) < count
 

@@ -69,7 +69,8 @@ def choose_narrowing(workload: Workload, mentions: Sequence[Series]) -> tuple[Ma
     Returns:
         The matcher, if any, and the number of pods that it is a sample of. With 0, it must become part of the query.
     """
-    pods, name = {pod.name for pod in workload.pods}, re.compile(build_name_pattern(workload))
+    pods = {pod.name for pod in workload.pods}
+    name = re.compile(build_name_pattern(workload))
     labels = sorted(list_labels(mentions), key=_rank)
     for label in labels:
         if found := sorted(pods.intersection(list_values(mentions, label))):
@@ -182,7 +183,8 @@ def _keep_namespace(selection: Selection, workload: Workload, anchor: str, own: 
 
 
 def _select_by_pod(selection: Selection, workload: Workload) -> bool:
-    names, pattern = {pod.name for pod in workload.pods}, re.compile(build_pod_name_pattern(workload.target))
+    names = {pod.name for pod in workload.pods}
+    pattern = re.compile(build_pod_name_pattern(workload.target))
     found: dict[str, list[Series]] = {}
     for label in list_labels(selection.series):
         here = [
@@ -231,7 +233,8 @@ def _select_by_pod(selection: Selection, workload: Workload) -> bool:
 
 def _keep_inbound(selection: Selection, workload: Workload) -> None:
     """Exclude the requests that the workload sends. A service mesh reports them on the same pods."""
-    name, series = re.compile(build_name_pattern(workload)), selection.series
+    name = re.compile(build_name_pattern(workload))
+    series = selection.series
     naming = [label for label in list_labels(series) if any(map(name.fullmatch, list_values(series, label)))]
     naming = sorted((label for label in naming if not NAMESPACE_LABEL.search(label)), key=_rank)
     sent = [item for item in series if any(name.fullmatch(item.get(label)) for label in naming if _rank(label)[0])]
@@ -253,7 +256,8 @@ def _select_by_info(selection: Selection, workload: Workload, infos: Sequence[Se
         if (pod := pods.get((item.get("job"), item.get("instance"))))
     ]
     if own:
-        selection.series, selection.is_joined = own, True
+        selection.series = own
+        selection.is_joined = True
         selection.owner_label = selection.pod_label = found.pod_label
         selection.namespace_label = found.namespace_label
         selection.evidence.append(f"the label {found.pod_label} of {INFO} holds the workload's pods")
@@ -276,7 +280,8 @@ def _select_by_address(selection: Selection, workload: Workload) -> bool:
         return False
     _keep_namespace(selection, workload, "pod", own)
     others = [item for item in drop_ended(selection.series) if not get_pod(item)]
-    name, pods = re.compile(build_name_pattern(workload)), set(map(get_pod, own))
+    name = re.compile(build_name_pattern(workload))
+    pods = set(map(get_pod, own))
     candidates = [
         (not name.fullmatch(value), label != "job", label, value)
         for label in selection.target_labels
@@ -309,14 +314,16 @@ def _select_by_address(selection: Selection, workload: Workload) -> bool:
 
 def _select_by_name(selection: Selection, workload: Workload) -> None:
     name, qualified = (re.compile(build_name_pattern(workload, is_qualified=flag)) for flag in (False, True))
-    pod, series = re.compile(build_pod_name_pattern(workload.target)), selection.series
+    pod = re.compile(build_pod_name_pattern(workload.target))
+    series = selection.series
     found: dict[str, list[Series]] = {}
     namesake = ""
     for label in list_labels(series):
         if NAMESPACE_LABEL.search(label) or _CALLER_LABEL.search(label):
             continue
         for item in series:
-            is_named, value = name.fullmatch(item.get(label)), item.get(label)
+            is_named = name.fullmatch(item.get(label))
+            value = item.get(label)
             is_scoped = _OBJECT_LABEL.search(label) and not qualified.fullmatch(value)
             if is_scoped and (is_named or pod.fullmatch(value)) and _is_elsewhere(item, label, workload):
                 namesake = _find_namespace_label(item.labels, label)

@@ -121,7 +121,8 @@ class _Inspection:
     """The probes for one HPA, which share a deadline and a number of queries."""
 
     def __init__(self, prober: QueryProber, inputs: SyncInputs) -> None:
-        self._prober, self._inputs = prober, inputs
+        self._prober = prober
+        self._inputs = inputs
         self._remaining = PROBES_MAX
         self._deadline_s = asyncio.get_running_loop().time() + _TIMEOUT_S
 
@@ -162,10 +163,12 @@ class _Inspection:
 
     async def _find_subject(self, metric: MetricSpec, trace: QueryTrace, index: int) -> _Subject | None:
         """Find the rule behind a query. Without a query, find the rule that was meant to provide the metric."""
-        catalog, namespace = self._prober.catalog, self._inputs.autoscaler.namespace
+        catalog = self._prober.catalog
+        namespace = self._inputs.autoscaler.namespace
         if catalog is None or (trace.promql and trace.rule_line is None):
             return _Subject(Scope(namespace))
-        rules, served = catalog.rules, await catalog.get_names()
+        rules = catalog.rules
+        served = await catalog.get_names()
         resource: GroupResource | None = PODS
         names = [pod.name for pod in self._inputs.observation.pods[:_OBJECTS_MAX]]
         candidates: Sequence[tuple[DiscoveryRule | UsageRule, str]] = ()
@@ -175,7 +178,8 @@ class _Inspection:
             resource = served.find(GroupResource(group, metric.described.kind))
             names = [metric.described.name]
         if isinstance(metric, PodsMetric | ObjectMetric | ExternalMetric):
-            name, is_external = metric.metric.name, isinstance(metric, ExternalMetric)
+            name = metric.metric.name
+            is_external = isinstance(metric, ExternalMetric)
             resource = None if is_external else resource
             found = (await catalog.find(MetricKey(namespace, resource, name))).definition
             guesses = guess_series(rules.external if is_external else rules.custom, name)
@@ -190,7 +194,8 @@ class _Inspection:
             subject = _Subject(Scope(namespace, label, rule.line, rule.template.text), rule, series)
             subject.selector_labels = selector_labels
             if resource is not None and resource != NAMESPACES:
-                subject.resource, subject.names = served.singular(resource.resource), names
+                subject.resource = served.singular(resource.resource)
+                subject.names = names
                 subject.label = _get_label(mapping, resource)
             # A rule for many series may have nothing to do with this metric, unless the guessed series exists.
             is_certain = bool(trace.promql) or (isinstance(rule, DiscoveryRule) and rule.series_name)

@@ -47,7 +47,8 @@ async def repair_query(
     if missing and len(selectors) > 1:
         raise UnresolvedError("the query reads several series, and the selector may be meant for only some of them")
     plans = {item: await _infer_again(resolver, workload, item.add(*missing), is_written=True) for item in selectors}
-    first, pods = next(iter(plans.values())), {pod.name for pod in workload.pods}
+    first = next(iter(plans.values()))
+    pods = {pod.name for pod in workload.pods}
     if (
         missing
         and first.selection.may_be_shared
@@ -59,7 +60,8 @@ async def repair_query(
         name, *matchers = parse_series_selector(found["selector"]) if found["selector"] else [Matcher("", "", "")]
         if (plan := plans.get(Selector(name.value, tuple(dict.fromkeys(matchers))))) is None:
             return found[0]
-        window, needed_s = found["range"], SCRAPES_PER_WINDOW * plan.interval_s
+        window = found["range"]
+        needed_s = SCRAPES_PER_WINDOW * plan.interval_s
         if found["rate"] and window and (window.endswith("ms") or int(window[:-1]) < needed_s):
             window = format_range(needed_s or 60)
         return f"{found['rate'] or ''}{plan.selection.selector}{f'[{window}]' if window else ''}"
@@ -76,7 +78,10 @@ async def _infer_again(
     resolver: Resolver, workload: Workload, written: Selector, *, is_written: bool, may_be_absent: bool = False
 ) -> Plan:
     """Find the workload's series without the query's matchers for its pods and namespace, or those that fail."""
-    kept, dropped, notes, pods = Selector(written.name), [], [], {pod.name for pod in workload.pods}
+    kept = Selector(written.name)
+    dropped = []
+    notes = []
+    pods = {pod.name for pod in workload.pods}
     for matcher in written.matchers:
         is_namespace = matcher.value == workload.namespace and NAMESPACE_LABEL.search(matcher.label)
         if is_namespace or pods.intersection(matcher.value.split("|")):

@@ -147,7 +147,8 @@ class Resolver:
         selection.matchers[:0] = (*forced, *narrowing)
         if pod_count and not selection.pod_label:
             raise UnresolvedError(f"{given} has too many series; add a matcher")
-        selection.sampled_from, selection.may_be_absent = pod_count, may_be_absent
+        selection.sampled_from = pod_count
+        selection.may_be_absent = may_be_absent
         declared = ""
         with suppress(PrometheusError):  # Many servers have no metadata.
             declared = await self.server.get_type(given.name)
@@ -164,7 +165,8 @@ class Resolver:
                 break
         else:
             raise await self._explain_absence(selector)
-        matcher, pod_count = None, 0
+        matcher = None
+        pod_count = 0
         if counts[0].samples[0][1] > _SERIES_MAX:
             labels = await self.list_names(str(selector))
             pattern = build_mention_pattern(workload)
@@ -185,7 +187,8 @@ class Resolver:
         return series, () if pod_count else added, pod_count
 
     async def _explain_absence(self, selector: Selector) -> UnresolvedError:
-        problem, kept = f"Prometheus has no series {selector} in the last hour", Selector(selector.name)
+        problem = f"Prometheus has no series {selector} in the last hour"
+        kept = Selector(selector.name)
         if selector.matchers and await self.exists(kept):
             for matcher in selector.matchers:
                 if not await self.exists(kept.add(matcher)):
@@ -276,7 +279,8 @@ async def read_metrics(
     router: MetricsRouter, workload: Workload, autoscaler: Autoscaler, queries: Queries
 ) -> SyncInputs:
     """Read every metric of an HPA, and return the inputs of a sync without history."""
-    selector, readings = selectors.parse(workload.scale.selector), list[Reading]()
+    selector = selectors.parse(workload.scale.selector)
+    readings = list[Reading]()
     for metric in autoscaler.metrics:
         query = build_query(autoscaler, metric, selector, queries)
         readings.append(query if isinstance(query, ReadFailure) else await router.read(query))

@@ -110,7 +110,8 @@ def compare(one: Series, other: Series, *, is_counter: bool) -> Likeness:
         bounds = [
             theirs for time_s, theirs in other.samples if not is_counter or abs(time_s - at_s) <= lag_s + _CACHE_S
         ]
-        low, high = min(bounds, default=value), max(bounds, default=value)
+        low = min(bounds, default=value)
+        high = max(bounds, default=value)
         slack = (high - low) / max(1, len(bounds) - 1) * 2 if is_counter else 0.05 * max(abs(low), abs(high))
         outside += not low - slack <= value <= high + slack
         if value in near:

@@ -70,7 +70,9 @@ class Shape:
     def __init__(self, query: str) -> None:
         """Parse a query. Raise PromqlError if it is invalid."""
         self.uses: list[Use] = []
-        self.keeps_unit, self.has_offset, self.has_fallback = True, False, False
+        self.keeps_unit = True
+        self.has_offset = False
+        self.has_fallback = False
         self.text = parse_query(query).text
         self.kind = self._visit(ast.parse(self.text), Use())
 
@@ -89,7 +91,8 @@ class Shape:
             case ast.ParenExpr() | ast.SubqueryExpr() | ast.UnaryExpr():
                 return self._visit(node.expr, use)
             case ast.AggregateExpr():
-                modifier, operation = node.modifier, str(node.op)
+                modifier = node.modifier
+                operation = str(node.op)
                 is_without = modifier is not None and modifier.type == ast.AggModifierType.Without
                 step = Aggregation(operation, tuple(modifier.labels) if modifier else (), is_without)
                 inner = self._visit(node.expr, replace(use, aggregations=(step, *use.aggregations)))

@@ -87,7 +87,8 @@ async def check_query(resolver: Resolver, workload: Workload, promql: str, *, is
 
 
 def _find_faults(shape: Shape, use: Use, plan: Plan, *, is_per_pod: bool) -> Iterator[tuple[Code, str]]:
-    name, selection = use.selector.name, plan.selection
+    name = use.selector.name
+    selection = plan.selection
     if plan.is_type_certain and plan.is_counter and use.reads_value and not shape.has_offset and shape.keeps_unit:
         yield Code.PROMETHEUS_RAW_COUNTER, f"it reads the counter {name} without rate(), so the value only grows"
     # Some exporters declare their counters as gauges.
@@ -111,7 +112,8 @@ def _may_be_counter(selection: Selection) -> bool:
 
 def _is_average(check: Check) -> bool | None:
     """Return whether the single value of a query is per pod already. An average over copies is still a total."""
-    kind, plans = check.shape.kind, [plan for _, plan in check.plans]
+    kind = check.shape.kind
+    plans = [plan for _, plan in check.plans]
     if kind in ("ratio", "total", "count", "number", "unknown"):
         return {"ratio": True, "unknown": None}.get(kind, False)
     if len(check.shape.main_uses) > 1 and kind == "average" and not check.shape.keeps_unit:
@@ -131,7 +133,8 @@ def _is_average(check: Check) -> bool | None:
 
 async def define_query(resolver: Resolver, workload: Workload, promql: str) -> Definition:
     """Turn a written query into a metric. Raise UnresolvedError if it has a fault, or PromqlError if it is invalid."""
-    shape, forced = Shape(promql), get_forced_labels(workload, resolver.settings)
+    shape = Shape(promql)
+    forced = get_forced_labels(workload, resolver.settings)
     local = [Matcher(label, "=", value) for label, value in forced.items()]
     existing = [use.selector for use in shape.uses if await resolver.exists(use.selector)]
     if not any(use.selector in existing for use in shape.main_uses):
@@ -157,7 +160,8 @@ async def define_query(resolver: Resolver, workload: Workload, promql: str) -> D
             "cannot tell whether the query returns a total or a value per pod; "
             "use sum() for a total, max() for copies of a total, or `by (pod)` for the pods' own values"
         )
-    evidence, warnings = [f"it reads {text}" for text in check.describe_series()], check.warnings
+    evidence = [f"it reads {text}" for text in check.describe_series()]
+    warnings = check.warnings
     for use, plan in check.plans:
         age_s = measure_age_s(plan.selection.series) + 2 * plan.interval_s
         if RATES & set(use.functions) and age_s < min(use.range_s, _AGE_KNOWN_S):
@@ -170,7 +174,8 @@ async def define_query(resolver: Resolver, workload: Workload, promql: str) -> D
         UNSHARED_NAME.search(use.selector.name) and use.reads_value for use in shape.main_uses
     ):
         warnings.append("this kind of metric often does not fall with more pods, so the HPA may run to --max")
-    first, reason = shape.main_uses[0], explain_rule_need(resolver.settings, {} if is_local else forced)
+    first = shape.main_uses[0]
+    reason = explain_rule_need(resolver.settings, {} if is_local else forced)
     prefix = (workload.namespace, workload.target.name) if reason else (workload.target.name,)
     name = build_metric_name(first.selector.name, is_rate="rate" in first.functions and shape.keeps_unit, prefix=prefix)
     query = rename_pod_label(promql, pod_label) if pod_label else promql

@@ -78,7 +78,8 @@ def build_model(
     variants: Sequence[Autoscaler], usage: RecordedUsage, pods: ObservedPods, options: ModelOptions
 ) -> tuple[WorkloadModel, list[str]]:
     """Return the model that all variants share, and its assumptions. Raises `UsageError`."""
-    baseline, metrics = variants[0], index_metrics(variants)
+    baseline = variants[0]
+    metrics = index_metrics(variants)
     curves, start_ns, notes = _align(usage.curves, options.history_ns)
     by_utilization = {
         load_key(item)
@@ -101,7 +102,8 @@ def build_model(
         target = get_target_per_pod(metric, request)
         limit, doubt = resources.find_limit(target, usage.peaks)
         if key in options.capacities:
-            limit, doubt = options.capacities[key], ""
+            limit = options.capacities[key]
+            doubt = ""
         assumed = request if request > target else _ASSUMED_CAPACITY * target
         if not doubt and key not in options.capacities and not pods.are_running:
             doubt = "running pods may have injected containers"
@@ -153,7 +155,8 @@ class PodResources:
             target: The metric's target for one pod.
             peaks: The highest sustained CPU usage of each container in one pod, if it is known.
         """
-        limits, no_limit = self._limits, "it has no limit"
+        limits = self._limits
+        no_limit = "it has no limit"
         if not is_cpu(self._metric) or len(self.containers) <= 1:
             total = self._sum(limits)
             return (total, "") if total else (math.inf, no_limit)
@@ -217,7 +220,8 @@ def _align(curves: _Curves, requested_ns: int | None) -> tuple[_Curves, int, lis
     histories = {key: curve for key, (curve, _) in curves.items() if isinstance(curve, Samples)}
     start_ns = max((curve.start_ns + curve.times_ns[0] for curve in histories.values()), default=0)
     end_ns = max((curve.start_ns + curve.end_ns for curve in histories.values()), default=0)
-    aligned, notes = dict(curves), []
+    aligned = dict(curves)
+    notes = []
     for key, curve in histories.items():
         shifted = _shift(curve, start_ns)
         if shifted.end_ns <= 0:

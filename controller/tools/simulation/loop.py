@@ -87,7 +87,8 @@ class Simulation:
         sync_period_ns = self._model.sync_period_ns
         for t_ns in range(begin_ns, end_ns, sync_period_ns):
             self._measure_until(t_ns)
-            load, ready = self._model.pods_at_target(t_ns), self._workload.ready(t_ns)
+            load = self._model.pods_at_target(t_ns)
+            ready = self._workload.ready(t_ns)
             decision, conclusion = self._sync(t_ns)
             interval = self._measure_interval(t_ns, min(t_ns + sync_period_ns, end_ns))
             yield Step(t_ns, load, ready, decision, conclusion, interval)
@@ -107,7 +108,8 @@ class Simulation:
         decision = decide(self._autoscaler, observation, self._history, now)
         write = Written() if decision.rescales else None
         conclusion = conclude(self._autoscaler, self._status, decision, write, now)
-        self._history, self._status = conclusion.history, conclusion.status
+        self._history = conclusion.history
+        self._status = conclusion.status
         if conclusion.scaled_to is not None:
             self._workload.scale(conclusion.scaled_to, t_ns)
             alive = frozenset(self._workload.names)
@@ -119,7 +121,8 @@ class Simulation:
         scale = Scale(replicas, replicas, SELECTOR)
         pods = self._workload.pods(t_ns)
         forecast = None if self.forecaster is None else self.forecaster.observe(t_ns, self._meter.totals)
-        overlapping, extensions = (self._autoscaler.key,) if pods else (), ExtensionInputs(forecast=forecast)
+        overlapping = (self._autoscaler.key,) if pods else ()
+        extensions = ExtensionInputs(forecast=forecast)
         return Observation(scale, self._status, pods, self._readings, overlapping, extensions=extensions)
 
     def _measure_interval(self, begin_ns: int, end_ns: int) -> IntervalStats:
@@ -137,7 +140,8 @@ class Simulation:
 
     def _add_tick(self, at_ns: int, length_s: float, interval: IntervalStats) -> None:
         """Add one tick to the statistics, treating load and capacity as constant."""
-        load, ready = self._model.pods_at_capacity(at_ns), self._workload.ready(at_ns)
+        load = self._model.pods_at_capacity(at_ns)
+        ready = self._workload.ready(at_ns)
         if not load:
             return
         share = self._model.pods_at_target(at_ns) / ready if ready else math.inf
@@ -194,7 +198,8 @@ class SummaryBuilder:
     """Accumulates simulation steps into a `SimulationSummary`."""
 
     def __init__(self) -> None:
-        self._least, self._most = math.inf, 0
+        self._least = math.inf
+        self._most = 0
         self._ups = self._downs = self._reversals = 0
         self._raised_s = 0.0
         self._effects: tuple[Effect, ...] = ()
@@ -203,12 +208,15 @@ class SummaryBuilder:
 
     def add(self, step: Step) -> None:
         """Add the next step."""
-        before, scaled_to, interval = step.decision.replicas or 0, step.conclusion.scaled_to, step.interval
+        before = step.decision.replicas or 0
+        scaled_to = step.conclusion.scaled_to
+        interval = step.interval
         after = before if scaled_to is None else scaled_to
         self._least, self._most = min(self._least, before, after), max(self._most, before, after)
         if after != before:
             self._count_rescale(upwards=after > before)
-        self._effects, builtin = step.decision.effects, step.decision.builtin_desired
+        self._effects = step.decision.effects
+        builtin = step.decision.builtin_desired
         if builtin is not None and after > builtin:
             self._raised_s += interval.length_s
         self._duration_s += interval.length_s

@@ -131,8 +131,12 @@ class Meter:
     def _measure_metric(self, metric: MetricSpec, workload: SimulatedPods, t_ns: int) -> Reading:
         if isinstance(metric, UnknownMetric):
             return ReadFailure("cannot simulate a metric of unknown type")
-        model, key, ready = self._model, load_key(metric), workload.ready(t_ns)
-        at_ns, window_ns, demand = model.start_ns + t_ns, model.resolution_ns, model.loads[key]
+        model = self._model
+        key = load_key(metric)
+        ready = workload.ready(t_ns)
+        at_ns = model.start_ns + t_ns
+        window_ns = model.resolution_ns
+        demand = model.loads[key]
         load = model.load(metric, t_ns)
         if model.noise:
             # Seeding by metric and time gives every variant the same noise.
@@ -142,10 +146,12 @@ class Meter:
             self.totals[key] = load
             value = _to_milli(share if has_value_target(metric) and not model.has_fixed_values else load)
             return ObjectReading(value, at_ns) if isinstance(metric, ObjectMetric) else ExternalReading((value,), at_ns)
-        used, pods = min(share, demand.limit), enumerate(workload.names)
+        used = min(share, demand.limit)
+        pods = enumerate(workload.names)
         self.totals[key] = used * ready
         if isinstance(metric, PodsMetric):
-            busy, idle = Sample(_to_milli(used), at_ns, window_ns), Sample(0, at_ns, window_ns)
+            busy = Sample(_to_milli(used), at_ns, window_ns)
+            idle = Sample(0, at_ns, window_ns)
             return PodsReading({pod: busy if index < ready else idle for index, pod in pods})
         container = _OTHER_CONTAINERS if isinstance(metric, ResourceMetric) else metric.container
         serving, starting = (

@@ -16,7 +16,8 @@ class Saturation:
     """Adds up the time at maxReplicas and at the pods' limit. Without recorded replicas, it uses the simulated ones."""
 
     def __init__(self, model: WorkloadModel, replicas_max: int) -> None:
-        self._model, self._replicas_max = model, replicas_max
+        self._model = model
+        self._replicas_max = replicas_max
         self._recorded = [demand for demand in model.loads.values() if isinstance(demand.curve, Samples)]
         self._at_max_s = self._at_limit_s = 0.0
 

@@ -94,7 +94,9 @@ class Activity:
 
 def _format_brief(decision: Decision) -> str:
     """Say what the metrics want, and name the last step that changed the result."""
-    evaluation, stabilization, limit = decision.evaluation, decision.stabilization, decision.limit
+    evaluation = decision.evaluation
+    stabilization = decision.stabilization
+    limit = decision.limit
     results = evaluation.results if evaluation else ()
     if failure := next((result for result in results if isinstance(result, MetricFailure)), None):
         return f"a metric failed: {failure.error.split(': ', 1)[-1]}"
@@ -116,7 +118,8 @@ def _format_brief(decision: Decision) -> str:
 
 
 def _to_view(sync: SyncRecord, period_s: float) -> SyncView:
-    decision, evaluation = sync.decision, sync.decision.evaluation
+    decision = sync.decision
+    evaluation = sync.decision.evaluation
     metrics: list[str] = []
     for result in evaluation.results if evaluation is not None else ():
         if isinstance(result, MetricFailure):

@@ -63,7 +63,8 @@ async def run_lab(args: argparse.Namespace, directory: Path) -> None:
         CommandError: The lab or the controller stopped unexpectedly.
         OSError: The port is in use, or writing to standard output failed.
     """
-    stop, loop = asyncio.Event(), asyncio.get_running_loop()
+    stop = asyncio.Event()
+    loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
     if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # nohup ignores SIGHUP

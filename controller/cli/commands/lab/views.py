@@ -46,7 +46,10 @@ class JsonView(View):
     """Prints a JSON or YAML stream of `start`, `sync`, `event`, `timeline`, `fault` and `summary` objects."""
 
     def __init__(self, writer: SafeWriter, activity: Activity, lab: Lab, output: str) -> None:
-        self._writer, self._activity, self._lab, self._output = writer, activity, lab, output
+        self._writer = writer
+        self._activity = activity
+        self._lab = lab
+        self._output = output
 
     def start(self) -> None:
         """Print the `start` object and subscribe to syncs and events."""
@@ -104,7 +107,9 @@ class LineView(View):
     """Prints a line for each change, for files and pipes."""
 
     def __init__(self, writer: SafeWriter, activity: Activity, lab: Lab) -> None:
-        self._writer, self._activity, self._lab = writer, activity, lab
+        self._writer = writer
+        self._activity = activity
+        self._lab = lab
         self._last_lines: dict[str, str] = {}
         self._hint_printed = False
 
@@ -151,7 +156,10 @@ class LiveView(View):
     """Shows the HPAs, their replica history and the latest events on a full screen."""
 
     def __init__(self, console: Console, activity: Activity, lab: Lab, speed: float) -> None:
-        self._console, self._activity, self._lab, self._speed = console, activity, lab, speed
+        self._console = console
+        self._activity = activity
+        self._lab = lab
+        self._speed = speed
         self._live = Live(console=self._console, auto_refresh=False, screen=True)
 
     def start(self) -> None:
@@ -177,7 +185,8 @@ class LiveView(View):
         head = self._header(explain_command(views, self._activity))
         room = height - len(self._console.render_lines(Group(head, hpa_table(views, self._activity, width))))
         # As the terminal gets shorter, drop the conditions, then shorten each reason to one line.
-        reasons, conditions = format_reasons(views, self._activity), format_conditions(views, self._activity)
+        reasons = format_reasons(views, self._activity)
+        conditions = format_conditions(views, self._activity)
         for below in ([reasons, *conditions], [reasons], [format_reasons(views, self._activity, no_wrap=True)]):
             left = room - len(self._console.render_lines(Group(*below))) - 1
             if left >= _EVENTS_MIN:
@@ -296,7 +305,8 @@ def format_history(views: list[HpaView], activity: Activity, width: int, height:
 
 def _draw_row(view: HpaView, counts: list[int], row: int, rows: int) -> Text:
     """Draw one line of a bar chart that is `rows` lines high. Row 0 is the lowest."""
-    line, steps = Text(), len(_BLOCKS) - 1
+    line = Text()
+    steps = len(_BLOCKS) - 1
     for count in counts:
         # Leave the top of each graph empty, so that adjacent graphs do not merge.
         level = max(round(min(count / view.replicas_max, 1) * (rows * steps - 2)), min(count, 1))

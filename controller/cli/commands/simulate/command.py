@@ -100,7 +100,8 @@ def run(args: argparse.Namespace) -> int:
     notes += _describe_value_metrics(configs, model)
     heading = [f"{subject.key}: simulating {format_duration(length_ns)}", *format_assumptions(notes)]
     has_timeline = length_ns <= _TIMELINE_MAX_NS if args.timeline is None else args.timeline
-    labels, runner = list(configs), _Runner(args, configs, model)
+    labels = list(configs)
+    runner = _Runner(args, configs, model)
     syncs = runner.syncs(length_ns)
     if not has_timeline:
         _run_with_progress(syncs, length_ns)
@@ -143,7 +144,8 @@ def _run_with_progress(syncs: Syncs, length_ns: int) -> None:
     """Consume the syncs, with a progress bar on a terminal and otherwise one line per simulated day."""
     console = Console(stderr=True)
     with Progress(console=console, transient=True, disable=not console.is_terminal) as progress:
-        task, days = progress.add_task("simulating", total=length_ns), 0
+        task = progress.add_task("simulating", total=length_ns)
+        days = 0
         for step, *_ in syncs:
             progress.update(task, completed=step.t_ns)
             if step.t_ns // DAY_NS > days and not console.is_terminal:

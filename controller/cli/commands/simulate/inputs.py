@@ -48,7 +48,8 @@ def read_model(
     args: argparse.Namespace, subject: Subject, variants: Sequence[Autoscaler]
 ) -> tuple[WorkloadModel, list[str]]:
     """Return the model that all variants share, and its assumptions. Raises `UsageError` or `UnreachableError`."""
-    baseline, metrics = variants[0], index_metrics(variants)
+    baseline = variants[0]
+    metrics = index_metrics(variants)
     requests, capacities = (
         {key: _parse_size(f"--{flag}", text) for key, text in _by_metric(args, flag, metrics).items()}
         for flag in ("request", "capacity")

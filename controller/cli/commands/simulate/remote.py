@@ -102,7 +102,8 @@ class _HistoryReader:
     """Runs range queries over the period of `--since`, with the labels of `--prometheus-label`."""
 
     def __init__(self, args: argparse.Namespace, settings: ServerSettings) -> None:
-        self._args, self._settings = args, settings
+        self._args = args
+        self._settings = settings
         self._end_s = SystemClock().now().wall_ns // NANOSECONDS // STEP_S * STEP_S
         self._start_s = self._end_s - (args.since or SINCE_DEFAULT_NS) // NANOSECONDS
         self.history = LoadHistory(PrometheusServer(settings), self._render_rule)
@@ -163,7 +164,8 @@ async def read_history(
         reader = _HistoryReader(args, settings)
         text = subject.manifest.annotations(subject.key).get(ANNOTATION)
         annotation = Queries() if text is None else read_queries(text)
-        found, peaks = {}, {}
+        found = {}
+        peaks = {}
         try:
             for key, metric in metrics.items():
                 if text := queries.get(key):

@@ -160,7 +160,8 @@ def _describe_summary(summary: SimulationSummary) -> Iterator[str]:
 
 def _constraint_key(decision: Decision) -> tuple[object, ...]:
     """Return a key that is equal for decisions with the same code path and constraints."""
-    stabilization, limit = decision.stabilization, decision.limit
+    stabilization = decision.stabilization
+    limit = decision.limit
     is_stabilized = stabilization is not None and stabilization.stabilized != stabilization.desired
     return decision.path, is_stabilized, decision.forbidden_window is None, None if limit is None else limit.reason
 
@@ -202,7 +203,8 @@ class SimulationReport:
 
     def render(self, title: str, description: str, builders: Sequence[SummaryBuilder]) -> str:
         """Render the report, with one summary row per variant."""
-        elapsed, variants = not self._start_ns, self._points.items()
+        elapsed = not self._start_ns
+        variants = self._points.items()
         rows = [(name, *cells(builder.summary())) for name, builder in zip(self._points, builders, strict=True)]
         table = Table(("Variant", *map(str.capitalize, HEADERS)), rows)
         times_ms = [point.at_ms for point in next(iter(self._points.values()))]

@@ -28,7 +28,8 @@ _ZERO: Final = timedelta()
 
 def check_bounds(root: parsed.Expr, masked: Masked) -> None:
     """Raise PromqlError if a query exceeds a bound. The ranges and offsets around a selector add up."""
-    pending, selector_count = [(root, _ZERO, _ZERO, 1.0, 1)], 0
+    pending = [(root, _ZERO, _ZERO, 1.0, 1)]
+    selector_count = 0
     while pending:
         node, span, offset, steps, copies = pending.pop()
         copies = _check_copies(node, masked, copies)

@@ -139,7 +139,8 @@ class _Proof:
         return kinds[0] if len(kinds) == 1 else None
 
     def _classify_binary(self, node: parsed.BinaryExpr) -> _Kind | None:
-        left, right = self.classify(node.lhs), self.classify(node.rhs)
+        left = self.classify(node.lhs)
+        right = self.classify(node.rhs)
         if left is None or right is None:
             return None
         if _Kind.CONSTANT in (left, right):

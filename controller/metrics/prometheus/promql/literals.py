@@ -70,7 +70,9 @@ def mask(query: str) -> Masked:
         token = _PART.match(query, position)
         if token is None:
             raise PromqlError(f"unterminated string at {query[position : position + 20]!r}")
-        position, kind, text = token.end(), token.lastgroup, token[0]
+        position = token.end()
+        kind = token.lastgroup
+        text = token[0]
         tokens += kind != "blank"
         if kind == "string":
             # The "=" keeps a placeholder from being a valid label name.
@@ -106,7 +108,8 @@ def _escape(character: str) -> str:
 
 def unquote_string(literal: str) -> str:
     """Return the value of a string literal. Raises `PromqlError` for an invalid escape sequence."""
-    quote, text = literal[0], literal[1:-1]
+    quote = literal[0]
+    text = literal[1:-1]
     if quote == "`" or "\\" not in text:
         return text
 

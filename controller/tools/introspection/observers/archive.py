@@ -81,7 +81,8 @@ class Archive:
         self._blocks.pop(series, None)
         self._deleted.pop(series, None)
         if blocks:
-            self._blocks[series], sizes_bytes[series] = blocks, _SERIES_BYTES + sum(map(sys.getsizeof, blocks))
+            self._blocks[series] = blocks
+            sizes_bytes[series] = _SERIES_BYTES + sum(map(sys.getsizeof, blocks))
             change_bytes += sizes_bytes[series]
         self.size_bytes += change_bytes
         self._namespace_bytes[namespace] += change_bytes

@@ -101,7 +101,8 @@ class ShadowComparator:
         """Start comparing a foreign write, after finishing any pending comparison for the HPA."""
         key = autoscaler.key
         self._last_write = (write.manager, write.seen_ns)
-        earlier, state = self._pending.pop(key, None), self._states.get(key)
+        earlier = self._pending.pop(key, None)
+        state = self._states.get(key)
         if earlier is not None and earlier.candidates:
             self._compare(key, earlier, final=True)
         if state is None:
@@ -152,8 +153,10 @@ class ShadowComparator:
             return None
         if (state := self._states.get(hpa.key)) is None:
             return "not compared, because this replica has not synced it"
-        decision, counts = state.last.decision, self.by_key.get(hpa.key, Counter())
-        error, is_different = find_error(decision, None), state.is_reported or state.differing_syncs >= STABLE_SYNCS
+        decision = state.last.decision
+        counts = self.by_key.get(hpa.key, Counter())
+        error = find_error(decision, None)
+        is_different = state.is_reported or state.differing_syncs >= STABLE_SYNCS
         objections = (
             (error, f"hpa-controller fails: {error}"),
             (decision.evaluation is None, f"not compared, because no metric was read: {decision.path.value}"),
@@ -167,7 +170,8 @@ class ShadowComparator:
 
     def _get_observation_start_ns(self, sync: SyncRecord) -> int | None:
         """Return the time from which an HPA's history is known, or None if it has no earlier history."""
-        now_ns, horizon_ns = sync.now.monotonic_ns, 2 * self._period_ns
+        now_ns = sync.now.monotonic_ns
+        horizon_ns = 2 * self._period_ns
         self._deleted_ns = {key: at_ns for key, at_ns in self._deleted_ns.items() if now_ns - at_ns < horizon_ns}
         # Upstream keys its history by name, so a quickly recreated HPA inherits the old history.
         is_new = not sync.autoscaler.status.conditions and sync.autoscaler.key not in self._deleted_ns
@@ -181,7 +185,9 @@ class ShadowComparator:
         if fields and now != now.without_extensions():
             fields = diff_stored_status(sync.autoscaler.status, now)
         if not fields or sync.autoscaler.status != state.last.autoscaler.status or not have_same_inputs(before, now):
-            state.stable_since_ns, state.stable_syncs, state.is_reported = sync.now.monotonic_ns, 0, False
+            state.stable_since_ns = sync.now.monotonic_ns
+            state.stable_syncs = 0
+            state.is_reported = False
             return
         state.stable_syncs += 1
         manager, last_write_ns = self._last_write
@@ -214,7 +220,8 @@ class ShadowComparator:
 
     def _compare(self, key: str, pending: _Pending, *, final: bool) -> bool:
         """Compare a write and record the outcome. Return False instead if it disagrees and `final` is False."""
-        write, state = pending.write, self._states.get(key)
+        write = pending.write
+        state = self._states.get(key)
         comparison = compare_status(
             write.before,
             write.after,
@@ -233,7 +240,9 @@ class ShadowComparator:
         self, key: str, manager: str, at_ns: int, comparison: StatusComparison, theirs: Status, ours: SyncRecord | None
     ) -> None:
         """Count a comparison at the wall-clock time `at_ns`. Keep and log it if the controllers disagree."""
-        kind, reason, fields = comparison.kind, comparison.reason, comparison.fields
+        kind = comparison.kind
+        reason = comparison.reason
+        fields = comparison.fields
         self.counts[kind] += 1
         self.by_key.setdefault(key, Counter())[kind] += 1
         if kind == "agree":
@@ -257,7 +266,8 @@ class ShadowComparator:
 
 def _differs(sync: SyncRecord) -> bool:
     """Return whether the stored status has other values, or another count than the built-in controller's."""
-    stored, decision = sync.autoscaler.status, sync.decision
+    stored = sync.autoscaler.status
+    decision = sync.decision
     desired = decision.builtin_desired if decision.effects else decision.desired
     has_other_count = (
         desired is not None and desired != stored.replicas_desired and not sync.inputs.autoscaler.is_legacy

@@ -60,7 +60,8 @@ class LoggedSync(msgspec.Struct, frozen=True, array_like=True):
 
     def replay(self) -> tuple[Decision, SyncResult]:
         """Run the algorithm on the logged inputs."""
-        inputs, decision = self.inputs, self.inputs.decide()
+        inputs = self.inputs
+        decision = self.inputs.decide()
         return decision, conclude(inputs.autoscaler, inputs.observation.status, decision, self.write, self.concluded)
 
     def build_entry(self) -> HistoryEntry:
@@ -134,7 +135,8 @@ class SyncLog:
         if self._pending_bytes >= _BLOCK_BYTES:
             self._blocks.append(self._compress_pending())
             self._recent_bytes += self._blocks[-1].size_bytes - self._pending_bytes
-            self._pending, self._pending_bytes = [], 0
+            self._pending = []
+            self._pending_bytes = 0
         while self.size_bytes > self._capacity_bytes and self._blocks:
             self._recent_bytes -= self._blocks.popleft().size_bytes
 
@@ -158,7 +160,8 @@ class SyncLog:
 
     def get_older(self, key: str, first: CompressedSync) -> list[CompressedSync]:
         """Return the last few rescales before the sync `first`, oldest first."""
-        first_ns, blocks = first.decode().inputs.now.wall_ns, self._inputs.get_blocks(key, rescales_only=True)
+        first_ns = first.decode().inputs.now.wall_ns
+        blocks = self._inputs.get_blocks(key, rescales_only=True)
         latest = [CompressedSync(block, index) for block in blocks[-_OLDER_MAX:] for index in range(len(unpack(block)))]
         dated = sorted(((sync.decode().inputs.now.wall_ns, sync) for sync in latest[-_OLDER_MAX:]), key=itemgetter(0))
         return [sync for at_ns, sync in dated if at_ns < first_ns]
@@ -176,7 +179,8 @@ class SyncLog:
 
     def get_latest(self, keys: set[str]) -> list[CompressedSync]:
         """Return the latest sync of each of these HPAs that has one."""
-        found, missing = [], set(keys)
+        found = []
+        missing = set(keys)
         for block in chain([self._compress_pending()], reversed(self._blocks)):
             for key in missing.intersection(block.keys):
                 found.append(CompressedSync(block.data, len(block.keys) - 1 - block.keys[::-1].index(key)))
@@ -202,7 +206,8 @@ class SyncLog:
         if not isinstance(sync.write, WriteFailed):  # A write that timed out may have been applied all the same.
             self._replicas[key] = current if sync.result.scaled_to is None else sync.result.scaled_to, now_ns
         if previous_ns and (sync.history.recommendations is None or sync.restored):  # The first sync of a leader term.
-            note, since = "another replica was the leader, or none", format_rfc3339_ms(previous_ns + 1_000_000)
+            note = "another replica was the leader, or none"
+            since = format_rfc3339_ms(previous_ns + 1_000_000)
             return HistoryEntry(
                 since, "gap", f"Not synced here: {note}.", last_time=format_rfc3339_ms(now_ns), note=note
             )
@@ -216,7 +221,8 @@ class SyncLog:
 
     def _track_outcome(self, key: str, sync: SyncRecord) -> bool:
         """Remember the outcome of a sync, and return whether the sync is notable."""
-        kind, previous = classify(sync.decision, sync.write), self._unsettled.pop(key, None)
+        kind = classify(sync.decision, sync.write)
+        previous = self._unsettled.pop(key, None)
         if kind in ("failure", "withheld"):
             self._unsettled[key] = kind, sync.decision.desired if kind == "withheld" else None
         return kind in ("up", "down") or self._unsettled.get(key) != previous

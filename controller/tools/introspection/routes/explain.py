@@ -60,10 +60,13 @@ def build_explain_route(
         workload: Workload,
         response: ExplainResponse,
     ) -> bytes:
-        syncs, problem, history = logged[-count:], response.partial, replay_history(logged)
+        syncs = logged[-count:]
+        problem = response.partial
+        history = replay_history(logged)
         reports: list[msgspec.Raw] = []
         for age, sync in enumerate(reversed(syncs), 1):
-            search, detailed = not reports and detail != DETAIL_CAUSES, detail not in (DETAIL_CAUSES, DETAIL_SUMMARY)
+            search = not reports and detail != DETAIL_CAUSES
+            detailed = detail not in (DETAIL_CAUSES, DETAIL_SUMMARY)
             report = build_report(
                 sync.decode(),
                 detailed=detailed,
@@ -97,7 +100,8 @@ def build_explain_route(
         async with lock:
             if not query.is_empty:
                 return await _serve_history(key, query, detail, sync_log, availability, client, now())
-            syncs, problem = sync_log.get_recent(key, LAST_MAX), availability.check_hpa(key)
+            syncs = sync_log.get_recent(key, LAST_MAX)
+            problem = availability.check_hpa(key)
             if not syncs:
                 # Clients retry a 503, because the first sync follows soon after a start or a change of leader.
                 status = 503 if problem == availability.check_leader() else 404
@@ -125,17 +129,21 @@ async def _serve_history(
     now: Now,
 ) -> web.StreamResponse:
     """Respond with past decisions. An instance that has not synced the HPA still responds with the Events."""
-    (namespace, _, name), problem = key.partition("/"), availability.check_hpa(key)
+    (namespace, _, name) = key.partition("/")
+    problem = availability.check_hpa(key)
     events = await ClusterReader(client, namespace).read_events(name) if client else ([], NO_CLUSTER)
-    history, is_unknown = HpaHistory(sync_log, key, *events), problem not in ("", availability.check_leader())
+    history = HpaHistory(sync_log, key, *events)
+    is_unknown = problem not in ("", availability.check_leader())
 
     def render() -> web.Response:
         if is_unknown and not (history.syncs or history.notable):
             return error_response(404, problem)
-        found, reports = history.query(query, now.wall_ns), []
+        found = history.query(query, now.wall_ns)
+        reports = []
         if found.selected and (syncs := history.find_sync(found.selected.at_ms)):
             # The pod template may have changed since the sync, so the diagnosis does not read it.
-            earlier, search = replay_history(syncs[-LAST_MAX:-1]), detail != DETAIL_CAUSES
+            earlier = replay_history(syncs[-LAST_MAX:-1])
+            search = detail != DETAIL_CAUSES
             reports.append(build_report(syncs[-1].decode(), detailed=not detail, search=search, earlier=earlier))
         response = ExplainResponse(key, tuple(reports), __version__, problem, history=found)
         return json_response(msgspec.json.encode(response))
@@ -145,7 +153,8 @@ async def _serve_history(
 
 def replay_history(syncs: Sequence[CompressedSync]) -> list[DecidedSync]:
     """Replay as many of the latest syncs as the cost limit allows, and return them oldest first."""
-    history, pods = [], 0
+    history = []
+    pods = 0
     for sync in reversed(syncs):
         history.append(DecidedSync(sync.decode().inputs))
         if (pods := pods + len(history[-1].pods)) > _HISTORY_PODS_MAX:

@@ -78,7 +78,8 @@ class SyncBroadcaster:
         self, key: str, queue: asyncio.Queue[SyncRecord | None], check_hpa: Callable[[str], str]
     ) -> AsyncIterator[bytes]:
         """Yield the header, then syncs and heartbeats. If the stream cannot continue, end with an `ErrorResponse`."""
-        encoder, settings = msgspec.structs.replace(self._encoder, start=self._now()), self._get_settings()
+        encoder = msgspec.structs.replace(self._encoder, start=self._now())
+        settings = self._get_settings()
         yield encoder.encode_header(settings, hpa=key)
         problem = ""
         while not problem:

@@ -51,7 +51,8 @@ class Sources(msgspec.Struct, frozen=True, rename="camel"):
 
 def build_sources(options: Options) -> Sources:
     """Build the response. The URL contains no credentials, because the flag rejects them."""
-    settings, server = options.sources, options.sources.prometheus
+    settings = options.sources
+    server = options.sources.prometheus
     return Sources(
         settings.prometheus.url if settings.prometheus else "",
         settings.query_annotations,

@@ -40,7 +40,8 @@ def build_top_route(
     lock = asyncio.Lock()
 
     async def handle(request: web.Request) -> web.StreamResponse:
-        namespace, expression = request.query.get("namespace", ""), request.query.get("labelSelector", "")
+        namespace = request.query.get("namespace", "")
+        expression = request.query.get("labelSelector", "")
         try:
             selector = selectors.parse(expression) if expression else None
         except selectors.SelectorError as error:
@@ -51,7 +52,9 @@ def build_top_route(
         notes = (unwatched,) if unwatched else ()
         # Caches are not thread-safe, so take a snapshot on the event loop.
         snapshot = [(hpa, top.get(hpa.key)) for hpa in autoscalers if namespace in ("", hpa.namespace)]
-        now_ns, duplicates, problem = clock.now().wall_ns, frozenset(get_duplicates()), availability.check_leader()
+        now_ns = clock.now().wall_ns
+        duplicates = frozenset(get_duplicates())
+        problem = availability.check_leader()
 
         def render() -> bytes:
             rows = build_rows(filter_by_labels(snapshot, selector), now_ns, options.sync_period_s, duplicates)

@@ -45,7 +45,8 @@ def decode(resource: ServedResource, body: Object, gates: Gates, *, strict: bool
     value: Object = _drop_nulls(body)
     subject = f'{resource.kind} "{resources.get_nested(value, "metadata", "name") or ""}"'
     shapes.check(value, shapes.ObjectShape, subject)
-    api_version, kind = value.pop("apiVersion", resource.api_version), value.pop("kind", resource.kind)
+    api_version = value.pop("apiVersion", resource.api_version)
+    kind = value.pop("kind", resource.kind)
     value["metadata"] = {name: item for name, item in value.get("metadata", {}).items() if item}
     if resource is resources.HPA:
         return _decode_hpa({"apiVersion": api_version, "kind": kind, **value}, subject, gates, strict=strict)
@@ -232,7 +233,8 @@ def _admit_containers(spec: Object, path: Path) -> list[FieldError]:
     seen: set[str] = set()
     for field in ("initContainers", "containers"):
         for index, container in enumerate(spec.get(field, ())):
-            at, name = (*path, field, index), container.get("name", "")
+            at = (*path, field, index)
+            name = container.get("name", "")
             messages = ["another container has the same name"] if name in seen else names.validate_dns_label(name)
             problems += [FieldError((*at, "name"), INVALID, message) for message in messages]
             seen.add(name)

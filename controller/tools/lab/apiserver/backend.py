@@ -82,7 +82,8 @@ class Backend:
 
         An update without changes returns `current`. Clearing the last finalizer of a terminating object removes it.
         """
-        old, metadata = current.value, new["metadata"]
+        old = current.value
+        metadata = new["metadata"]
         _check_identity(resource, current, metadata)
         if "resourceVersion" not in metadata and (resource.custom or resource is resources.LEASE):
             problem = FieldError(("metadata", "resourceVersion"), INVALID, "must be specified for an update")
@@ -121,7 +122,8 @@ class Backend:
         _check_preconditions(current, preconditions or {})
         if current.resource is resources.NAMESPACE and current.name in SYSTEM_NAMESPACES:
             raise errors.StatusError(403, "Forbidden", f'namespace "{current.name}" may not be deleted')
-        metadata, grace_s = current.value["metadata"], _get_grace_period_s(current, grace_period_s)
+        metadata = current.value["metadata"]
+        grace_s = _get_grace_period_s(current, grace_period_s)
         if not grace_s and "finalizers" not in metadata:
             self._remove(current)
             return True
@@ -209,7 +211,8 @@ class Backend:
 
 def read_scale(resource: ServedResource, stored: StoredObject) -> Object:
     """Return an object's Scale, without zero values. Raise `StatusError` if the object has no replica count."""
-    paths, value = _get_scale_paths(resource, stored), stored.value
+    paths = _get_scale_paths(resource, stored)
+    value = stored.value
     replicas = get_nested(value, *paths.spec_replicas)
     if type(replicas) is not int:
         problem = "does not exist" if replicas is None else f"is not an integer: {replicas}"
@@ -256,7 +259,8 @@ def _check_identity(resource: ServedResource, current: StoredObject, metadata: O
 
 
 def _check_preconditions(current: StoredObject, expected: Mapping[str, Any]) -> None:
-    group, plural = current.resource.group, current.resource.plural
+    group = current.resource.group
+    plural = current.resource.plural
     if expected.get("uid") not in (None, "", current.uid):
         cause = f"Precondition failed: UID in precondition: {expected['uid']}, UID in object meta: {current.uid}"
         raise errors.conflict(group, plural, current.name, cause)
@@ -277,7 +281,8 @@ def _get_grace_period_s(stored: StoredObject, requested_s: int | None) -> int:
     """Return the grace period of a deletion. Only a pod that is on a node and has not finished gets one."""
     if stored.resource is not resources.POD:
         return 0
-    spec, phase = stored.value["spec"], stored.value["status"].get("phase")
+    spec = stored.value["spec"]
+    phase = stored.value["status"].get("phase")
     if not spec.get("nodeName") or phase in ("Failed", "Succeeded"):
         return 0
     return spec["terminationGracePeriodSeconds"] if requested_s is None else requested_s

@@ -59,7 +59,8 @@ def list_objects(
         StatusError: 400 for an invalid parameter, 410 for an expired revision, 504 for a future one.
     """
     selection = parse_selection(namespace, query)
-    revision, limit = parse_int_param(query, "resourceVersion"), parse_int_param(query, "limit")
+    revision = parse_int_param(query, "resourceVersion")
+    limit = parse_int_param(query, "limit")
     store.check_reached(revision)
     if query.get("continue"):
         revision, last_path = _decode_token(query["continue"])

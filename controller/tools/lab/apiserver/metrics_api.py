@@ -37,10 +37,12 @@ def _read_resource_metrics(cluster: Cluster, route: Route, query: Mapping[str, s
     match route.plural:
         case "pods":
             items = _list_pod_metrics(cluster, route.namespace, parse_selector_param(query, "labelSelector"))
-            kind, resource = "PodMetrics", "podmetrics"
+            kind = "PodMetrics"
+            resource = "podmetrics"
         case "nodes" if route.namespace is None:
             items = _list_node_metrics(cluster, parse_selector_param(query, "labelSelector"))
-            kind, resource = "NodeMetrics", "nodemetrics"
+            kind = "NodeMetrics"
+            resource = "nodemetrics"
         case _:
             raise errors.UnknownPathError
     if not route.name:
@@ -76,7 +78,8 @@ def _list_node_metrics(cluster: Cluster, selector: Selector) -> list[Object]:
 
 
 def _build_header(cluster: Cluster, stored: StoredObject, usage: FeedUsage) -> Object:
-    now, fields = cluster.clock.timestamp(), stored.value["metadata"]
+    now = cluster.clock.timestamp()
+    fields = stored.value["metadata"]
     metadata = {name: fields[name] for name in ("name", "namespace", "labels") if name in fields}
     return {
         "metadata": metadata | {"creationTimestamp": now},
@@ -112,7 +115,8 @@ def _build_value_list(
         subject = requested.resource if is_wildcard else f"{requested.resource} {requested.name}"
         text = f"the server could not find the metric {metric} for {subject}"
         raise errors.StatusError(404, "NotFound", text)
-    labels, series = parse_selector_param(query, "labelSelector"), parse_selector_param(query, "metricLabelSelector")
+    labels = parse_selector_param(query, "labelSelector")
+    series = parse_selector_param(query, "metricLabelSelector")
     items = []
     for described, samples in sorted(objects.items(), key=lambda pair: pair[0].name):
         if not (_is_selected(cluster, described, labels) if is_wildcard else described == requested):

@@ -57,8 +57,10 @@ def _parse_resource_route(
     group, version = api
     namespace: str | None = None
     if rest[0] == "namespaces" and rest[2:]:
-        namespace, rest = rest[1], rest[2:]
-    plural, name = rest[0], rest[1] if len(rest) > 1 else ""
+        namespace = rest[1]
+        rest = rest[2:]
+    plural = rest[0]
+    name = rest[1] if len(rest) > 1 else ""
     subresource = rest[2] if len(rest) >= _SUBRESOURCE_DEPTH else ""
     verb = (_VERB_OF_ITEM if name else _VERB_OF_COLLECTION).get(method, method.lower())
     # Only collections can be watched. kube-apiserver ignores `watch` in the path of a single object.

@@ -98,7 +98,8 @@ def _print_name_and_age(obj: Object, now: datetime) -> list[Any]:
 
 
 def _print_deployment(obj: Object, now: datetime) -> list[Any]:
-    spec, status = obj["spec"], obj["status"]
+    spec = obj["spec"]
+    status = obj["status"]
     return [
         obj["metadata"]["name"],
         f"{status.get('readyReplicas', 0)}/{spec['replicas']}",
@@ -112,7 +113,8 @@ def _print_deployment(obj: Object, now: datetime) -> list[Any]:
 
 def _print_pod(obj: Object, now: datetime) -> list[Any]:
     """Return a pod's cells, like upstream's `printPod` for the states that the lab's kubelet produces."""
-    spec, status = obj["spec"], obj["status"]
+    spec = obj["spec"]
+    status = obj["status"]
     states = status.get("containerStatuses", ())
     reasons = (state.get("reason") for item in states for state in item.get("state", {}).values())
     reason = next(filter(None, reasons), status.get("phase", ""))
@@ -141,7 +143,8 @@ def _print_event(obj: Object, now: datetime) -> list[Any]:
 
 
 def _print_hpa(obj: Object, now: datetime) -> list[Any]:
-    spec, status = obj["spec"], obj["status"]
+    spec = obj["spec"]
+    status = obj["status"]
     reference = spec["scaleTargetRef"]
     return [
         obj["metadata"]["name"],

@@ -61,7 +61,8 @@ class ResourceRequest:
         return self._respond(msgspec.Raw(stored.encode(self._resource)))
 
     def _list(self) -> web.Response:
-        resource, query = self._resource, self._request.query
+        resource = self._resource
+        query = self._request.query
         page, metadata = list_objects(self._backend.store, resource, self._route.namespace, query)
         if tables.is_requested(self._request.headers):
             table = tables.build_table(resource, page, query, self._backend.clock.now())
@@ -72,14 +73,16 @@ class ResourceRequest:
         return self._respond({"kind": kind, "apiVersion": resource.api_version, "metadata": metadata, "items": items})
 
     def _update(self, current: StoredObject, body: Object) -> web.Response:
-        resource, subresource = self._resource, self._route.subresource
+        resource = self._resource
+        subresource = self._route.subresource
         if subresource == "scale":
             return self._respond(self._backend.update_scale(resource, current, body, self._manager))
         stored = self._backend.update(resource, current, self._decode(body), subresource, self._manager)
         return self._respond(msgspec.Raw(stored.encode(resource)))
 
     def _patch(self) -> web.Response:
-        resource, media_type = self._resource, self._request.content_type
+        resource = self._resource
+        media_type = self._request.content_type
         if media_type == "application/apply-patch+yaml":
             raise errors.bad_request(
                 "the lab does not support server-side apply: use kubectl apply without --server-side"

@@ -64,7 +64,8 @@ class WatchStream:
             if initial and self._bookmarks:
                 events.append(self._encode_bookmark({INITIAL_EVENTS_END: "true"}))
         else:
-            self._after, events = revision or store.revision, []
+            self._after = revision or store.revision
+            events = []
         return events
 
     async def _run(self, response: web.StreamResponse, first: list[bytes]) -> None:

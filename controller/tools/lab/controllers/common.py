@@ -37,7 +37,8 @@ def record_event(
 ) -> None:
     """Record an Event for a namespaced object. A repeated Event increments the count of the existing one."""
     metadata = involved["metadata"]
-    namespace, now = metadata["namespace"], cluster.clock.timestamp()
+    namespace = metadata["namespace"]
+    now = cluster.clock.timestamp()
     text = "\0".join((metadata["uid"], component, reason, message))
     name = f"{metadata['name'][:_NAME_MAX]}.{hashlib.blake2b(text.encode(), digest_size=8).hexdigest()}"
     existing = cluster.peek("events", name, namespace)
@@ -67,7 +68,8 @@ def find_condition(obj: Object, kind: str) -> Object:
 
 def build_condition(obj: Object, kind: str, now: str, *, is_met: bool, reason: str = "", message: str = "") -> Object:
     """Build an object's next condition. It keeps its `lastTransitionTime` unless its status changes."""
-    previous, status = find_condition(obj, kind), str(is_met)
+    previous = find_condition(obj, kind)
+    status = str(is_met)
     changed_at = previous.get("lastTransitionTime") if previous.get("status") == status else None
     details = {"reason": reason, "message": message} if reason else {}
     return {"type": kind, "status": status, "lastTransitionTime": changed_at or now, **details}

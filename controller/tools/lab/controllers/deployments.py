@@ -60,10 +60,8 @@ def resolve_bounds(desired: int, surge: int | str, unavailable: int | str) -> Bo
 
     If both are zero, one pod may be unavailable so that the rollout can progress.
     """
-    max_surge, max_unavailable = (
-        resolve_int_or_percent(surge, desired, up=True),
-        resolve_int_or_percent(unavailable, desired, up=False),
-    )
+    max_surge = resolve_int_or_percent(surge, desired, up=True)
+    max_unavailable = resolve_int_or_percent(unavailable, desired, up=False)
     if not max_surge and not max_unavailable:
         max_unavailable = 1
     return Bounds(max_surge, min(max_unavailable, desired))
@@ -138,11 +136,14 @@ def _list_replica_sets(cluster: Cluster, deployment: Object) -> tuple[list[Objec
 
 def _roll_out(cluster: Cluster, deployment: Object, new: Object, old: list[Object]) -> None:
     """Take one rollout step: scale up the new ReplicaSet, or scale down the old ones."""
-    desired, limits = deployment["spec"]["replicas"], _get_bounds(deployment)
-    state, states = _to_state(new), [_to_state(item) for item in old]
+    desired = deployment["spec"]["replicas"]
+    limits = _get_bounds(deployment)
+    state = _to_state(new)
+    states = [_to_state(item) for item in old]
     if _is_recreated(deployment):
         is_blocked = any(item["spec"]["replicas"] or list_active_pods(cluster, item) for item in old)
-        size, sizes = 0 if is_blocked else desired, {item.name: 0 for item in states}
+        size = 0 if is_blocked else desired
+        sizes = {item.name: 0 for item in states}
     else:
         size = compute_new_size(desired, limits, state, [state, *states])
         sizes = compute_old_sizes(desired, limits, state, states) if size == state.size else {}
@@ -167,7 +168,8 @@ def _scale(cluster: Cluster, deployment: Object, replica_sets: list[Object]) -> 
 
 def _create_replica_set(cluster: Cluster, deployment: Object) -> Object:
     """Create the ReplicaSet for the current template, with zero replicas."""
-    template, selector = deep_copy(deployment["spec"]["template"]), deep_copy(deployment["spec"]["selector"])
+    template = deep_copy(deployment["spec"]["template"])
+    selector = deep_copy(deployment["spec"]["selector"])
     hash_label = {HASH_LABEL: compute_template_hash(template)}
     template["metadata"]["labels"] = (template["metadata"].get("labels") or {}) | hash_label
     selector["matchLabels"] = (selector.get("matchLabels") or {}) | hash_label
@@ -183,7 +185,8 @@ def _create_replica_set(cluster: Cluster, deployment: Object) -> Object:
 
 def _resize(cluster: Cluster, deployment: Object, replica_set: Object, size: int, annotations: Object) -> None:
     """Scale a ReplicaSet, and record on it the Deployment's replicas and any other annotations."""
-    name, before = replica_set["metadata"]["name"], replica_set["spec"]["replicas"]
+    name = replica_set["metadata"]["name"]
+    before = replica_set["spec"]["replicas"]
 
     def change(current: Object) -> None:
         current["spec"] |= {"replicas": size, "minReadySeconds": deployment["spec"].get("minReadySeconds", 0)}

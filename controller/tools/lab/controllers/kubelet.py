@@ -112,11 +112,13 @@ class Kubelet:
 
     def _run(self, pod: Object, runtime: PodRuntime, behavior: PodBehavior, now_s: float) -> float:
         """Move a pod to the stage that it should be in now. Return the time of its next change, or infinity."""
-        cluster, now = self._cluster, self._cluster.clock.timestamp()
+        cluster = self._cluster
+        now = self._cluster.clock.timestamp()
         if runtime.scheduled_s is None and behavior.trouble != "pending":
             node = pod["spec"].get("nodeName") or self._nodes[runtime.number % len(self._nodes)]
             pod = cluster.bind(pod["metadata"]["name"], node, pod["metadata"]["namespace"])
-            runtime.scheduled_s, runtime.scheduled_at = now_s, now
+            runtime.scheduled_s = now_s
+            runtime.scheduled_at = now
             record_event(cluster, "default-scheduler", pod, "Scheduled", f"assigned to {node}")
         stage, next_s = _compute_stage(runtime, behavior, now_s)
         if stage == runtime.stage:

@@ -51,7 +51,8 @@ def sync_replica_set(cluster: Cluster, resource: str, owner: Object) -> float:
         resize = _resize_stateful_set if resource == STATEFUL_SETS else _resize
         resize(cluster, owner, 1 if desired is None else desired)
     pods = list_active_pods(cluster, owner)
-    now, minimum_s = cluster.clock.now(), owner["spec"].get("minReadySeconds") or 0
+    now = cluster.clock.now()
+    minimum_s = owner["spec"].get("minReadySeconds") or 0
     waits_s = [minimum_s - (now - _get_ready_time(pod)).total_seconds() for pod in filter(is_ready, pods)]
     status: Object = {
         kind.scale.status_replicas[-1]: len(pods),
@@ -120,7 +121,8 @@ def _resize(cluster: Cluster, owner: Object, desired: int) -> None:
 
 def _resize_stateful_set(cluster: Cluster, owner: Object, desired: int) -> None:
     """Create and delete numbered pods all at once, and replace outdated pods one at a time."""
-    namespace, revision = owner["metadata"]["namespace"], compute_template_hash(owner["spec"]["template"])
+    namespace = owner["metadata"]["namespace"]
+    revision = compute_template_hash(owner["spec"]["template"])
     pods = {pod["metadata"]["name"]: pod for pod in list_active_pods(cluster, owner)}
     names = [f"{owner['metadata']['name']}-{ordinal}" for ordinal in range(min(desired, len(pods) + _BURST))]
     for name in names:

@@ -31,7 +31,8 @@ class WorkloadManager:
 
     def step(self) -> bool:
         """Sync the queued workloads, which may queue more. Return whether there was any work."""
-        cluster, now_s = self._cluster, self._cluster.clock.monotonic_s()
+        cluster = self._cluster
+        now_s = self._cluster.clock.monotonic_s()
         keys = self._queue.pop_due(now_s)
         served = cluster.registry.keys() if keys else set()
         for resource, namespace, name in keys:

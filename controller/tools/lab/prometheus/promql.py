@@ -87,7 +87,8 @@ def extrapolate_increase(samples: list[tuple[float, float]], start_s: float, end
     """
     if len(samples) <= 1:
         return None
-    (first_s, first), (last_s, last) = samples[0], samples[-1]
+    (first_s, first) = samples[0]
+    (last_s, last) = samples[-1]
     resets = [before for (_, before), (_, after) in itertools.pairwise(samples) if after < before]
     increase = last - first + math.fsum(resets)
     sampled_s = last_s - first_s
@@ -171,7 +172,8 @@ def _parse(query: str) -> ast.Expr:
 def _select(selector: ast.VectorSelector, store: SeriesStore) -> Iterator[StoredSeries]:
     if selector.offset or selector.at or selector.matchers.or_matchers:
         raise UnsupportedPromQLError(f"the modifier in {selector}")
-    name, matchers = selector.name, selector.matchers.matchers
+    name = selector.name
+    matchers = selector.matchers.matchers
     for series in store:
         if name in (None, series.labels[NAME_LABEL]) and all(_matches(item, series.labels) for item in matchers):
             yield series
@@ -215,7 +217,8 @@ def _apply_operator(node: ast.BinaryExpr, left: Vector | float, right: Vector | 
 
 
 def _match_vectors(node: ast.BinaryExpr, left: Vector, right: Vector) -> Vector:
-    symbol, modifier = str(node.op), node.modifier
+    symbol = str(node.op)
+    modifier = node.modifier
     if modifier and modifier.card in (ast.VectorMatchCardinality.ManyToOne, ast.VectorMatchCardinality.OneToMany):
         raise UnsupportedPromQLError("group_left and group_right")
     matching = (modifier.matching if modifier else None) or ast.LabelModifier(ast.LabelModifierType.Exclude, [])

@@ -120,7 +120,8 @@ class Collector:
     def scrape(self, running: Sequence[Object], served: Mapping[str, tuple[str, float]]) -> None:
         """Record one scrape. `served` maps pod UIDs to (Load name, total requests)."""
         now_s = self._cluster.clock.monotonic_s()
-        elapsed_s, self._scraped_s = now_s - self._scraped_s, now_s
+        elapsed_s = now_s - self._scraped_s
+        self._scraped_s = now_s
         samples = [
             *self._collect_containers(running, elapsed_s),
             *_collect_requests(running, served),
@@ -129,9 +130,11 @@ class Collector:
         self._store.append_scrape(self._cluster.clock.now().timestamp(), samples)
 
     def _collect_containers(self, running: Sequence[Object], elapsed_s: float) -> Iterator[_Sample]:
-        before, self._cpu_s = self._cpu_s, {}
+        before = self._cpu_s
+        self._cpu_s = {}
         for pod in running:
-            namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+            namespace = pod["metadata"]["namespace"]
+            name = pod["metadata"]["name"]
             usage = self._cluster.metrics.pods.get((namespace, name))
             for container in (item["name"] for item in pod["spec"]["containers"]):
                 key = namespace, name, container
