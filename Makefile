@@ -90,7 +90,7 @@ demo-delete: ## Remove the demo from that cluster
 
 .PHONY: run
 run: $(VENV)/.runtime ## Run the controller against a local simulated cluster (flags in LAB)
-	@$(BIN)/hpa-controller lab $(LAB)
+	@$(BIN)/python -m lab $(LAB)
 
 .PHONY: test
 test: $(VENV)/.development ## Run the tests that need no cluster (select some with TESTS; COVERAGE=1 adds branch coverage)

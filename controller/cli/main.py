@@ -12,7 +12,7 @@ import gc
 import importlib
 import os
 import sys
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from types import ModuleType
 from typing import Any, Final, NoReturn, cast
 
@@ -62,7 +62,6 @@ _GROUPS: Final = {
     },
     "Run the controller": {
         "run": ("run", "Run the controller against a cluster"),
-        "lab": ("lab.command", "Run the controller against a local simulated cluster"),
         "shadow": ("shadow", "Compare decisions with another HPA controller"),
     },
     "Other commands": {
@@ -72,6 +71,12 @@ _GROUPS: Final = {
 }
 COMMANDS: Final = {name: command for group in _GROUPS.values() for name, command in group.items()}
 """Each command's module under `controller.cli.commands` and its summary, in help order."""
+
+_REMOVED_COMMANDS: Final = {
+    "tune": "it was removed in 0.4; try a setting in shadow mode, or with `make run` in the repository",
+    "lab": "it was removed in 0.5; use `make run` in the repository",
+}
+"""What to use instead of each command of an earlier version."""
 
 _ALIASES: Final = {"promote": ("modes", "--set=write"), "demote": ("modes", "--set=shadow"), "unpause": ("resume",)}
 
@@ -86,10 +91,6 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
     "run": {
         "Compare with the built-in controller, without writing": "--shadow --log-format text",
         "Manage the HPAs in two namespaces": "--namespaces shop,bank",
-    },
-    "lab": {
-        "Watch the built-in example": "",
-        "Try your own manifests at ten times the speed": "-f manifests/ --speed 10",
     },
     "lint": {
         "Check a manifest": "web.yaml",
@@ -152,10 +153,13 @@ _SWITCHES: Final = ("-A", "--all-namespaces", "-w", "--watch", "--no-headers", "
 class Parser(argparse.ArgumentParser):
     """An argument parser that prints a short error with a suggestion instead of the full usage."""
 
+    def __init__(self, prog: str, description: str, examples: Mapping[str, str]) -> None:
+        super().__init__(prog=prog, description=description, allow_abbrev=False)
+        self._examples = examples
+
     def format_help(self) -> str:
         """Append the command's examples, which argparse would wrap in an epilog."""
-        command = self.prog.split()[-1]
-        examples = (f"  # {text}\n  {program_name()} {command} {args}" for text, args in EXAMPLES[command].items())
+        examples = (f"  # {text}\n  {self.prog} {args}" for text, args in self._examples.items())
         return f"{super().format_help()}\nExamples:\n" + "\n\n".join(map(str.rstrip, examples)) + "\n"
 
     def error(self, message: str) -> NoReturn:
@@ -183,10 +187,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
         # Imports create many objects and no garbage. Collecting during them and at exit takes a tenth of a command.
         gc.set_threshold(_GC_THRESHOLD)
         atexit.register(gc.freeze)
+        arguments = sys.argv[1:]
+    return handle_output_errors(lambda: _run(program_name(), list(arguments)))
+
+
+def handle_output_errors(run: Callable[[], int]) -> int:
+    """Return the exit code of `run`, or the code for a broken pipe, a full disk or an interrupt."""
     reopen_closed_streams()
     escape_unencodable_output()
     try:
-        code = _run(program_name(), list(sys.argv[1:] if arguments is None else arguments))
+        code = run()
         sys.stdout.flush()
     except BrokenPipeError:
         discard_stdout()
@@ -204,7 +214,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def build_parser(name: str) -> Parser:
     """Import a command and build its parser."""
     command = _import_command(name)
-    parser = Parser(prog=f"{program_name()} {name}", description=f"{COMMANDS[name][1]}.", allow_abbrev=False)
+    parser = Parser(f"{program_name()} {name}", f"{COMMANDS[name][1]}.", EXAMPLES[name])
     parser.usage = f"%(prog)s {command.USAGE}"
     parser.set_defaults(command=name)
     command.add_flags(parser)
@@ -241,21 +251,28 @@ def _run(program: str, argv: list[str]) -> int:
         return EXIT_OK
     name = "version" if name == "--version" else name
     if name not in COMMANDS:
-        close = difflib.get_close_matches(name, COMMANDS, n=1)
-        hint = f"; did you mean {close[0]}?" if close else ""
-        hint = "; it was removed in 0.4, so compare settings with `simulate --variant`" if name == "tune" else hint
-        problem = f"expected a command with {name}" if name.startswith("-") else f"unknown command {name}"
-        sys.stderr.write(f"{program}: {problem}{hint}\nSee `{program} --help`.\n")
+        sys.stderr.write(f"{program}: {_describe_unknown_command(name)}\nSee `{program} --help`.\n")
         return EXIT_USAGE
     if not {"-h", "--help"} & set(argv):
         _discard_logs()
     parser = build_parser(name)
     args = parser.parse_args(argv[1:])
     check_output_files(parser, args)
-    return _run_command(_import_command(name), args)
+    return run_command(_import_command(name), args)
 
 
-def _run_command(command: ModuleType, args: argparse.Namespace) -> int:
+def _describe_unknown_command(name: str) -> str:
+    if name.startswith("-"):
+        return f"expected a command with {name}"
+    if name in _REMOVED_COMMANDS:
+        return f"unknown command {name}; {_REMOVED_COMMANDS[name]}"
+    close = difflib.get_close_matches(name, COMMANDS, n=1)
+    if close:
+        return f"unknown command {name}; did you mean {close[0]}?"
+    return f"unknown command {name}"
+
+
+def run_command(command: ModuleType, args: argparse.Namespace) -> int:
     """Run a command, print the error that ends it, if any, and return the exit code."""
     try:
         return _run_with_lookups(command, args)

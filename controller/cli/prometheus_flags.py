@@ -74,7 +74,8 @@ async def open_workload(
     """Connect to the cluster and read the workload. A failure of Prometheus in the block becomes UnreachableError."""
     from controller.kube.leaderelection.elector import AlwaysLeading  # noqa: PLC0415 - too slow for help
     from controller.metrics.prometheus.responses import PrometheusError  # noqa: PLC0415
-    from controller.tools.client import client, prometheus, workload  # noqa: PLC0415
+    from controller.tools.client import client, prometheus  # noqa: PLC0415
+    from controller.tools.resolver import workload  # noqa: PLC0415
 
     location = build_location(args)
     async with client.connect_cluster(location, AlwaysLeading() if may_write else None) as (connection, rest):

@@ -21,6 +21,7 @@ from controller.tools.introspection.observers.recorder import Recorder
 from controller.tools.introspection.observers.shadow import ShadowComparator
 from controller.tools.introspection.observers.sync_log import SyncLog
 from controller.tools.introspection.preflight import PreflightChecks
+from controller.tools.introspection.probe import build_prober
 from controller.tools.introspection.routes import shadow
 from controller.tools.introspection.routes.common import Availability
 from controller.tools.introspection.routes.explain import build_explain_route
@@ -30,7 +31,6 @@ from controller.tools.introspection.routes.record import SyncBroadcaster
 from controller.tools.introspection.routes.sources import SOURCES_PATH, build_sources
 from controller.tools.introspection.routes.top import build_top_route
 from controller.tools.recording.format_v2 import RecordingEncoder
-from controller.tools.resolver.probe import build_prober
 from controller.tools.shadow import PATH as SHADOW_PATH
 from controller.tools.summary import PATH as TOP_PATH
 from controller.tools.summary import SummaryStore

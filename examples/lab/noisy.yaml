@@ -1,5 +1,5 @@
 # Two identical workloads under the same noisy load. Only `with-floor` has the predictive floor.
-# Run: hpa-controller lab -f examples/lab/noisy.yaml --speed 20
+# Run: python -m lab -f examples/lab/noisy.yaml --speed 20
 apiVersion: lab.hpa-controller.io/v1alpha1
 kind: Lab
 spec: {scrapeInterval: 15s, syncPeriod: 15s, downscaleStabilization: 5m}

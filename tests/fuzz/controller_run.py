@@ -17,9 +17,9 @@ from controller.manager.manager import Manager
 from controller.manager.options import parse_options
 from controller.manager.wiring import build_manager
 from controller.tools.addon import Introspection
-from controller.tools.lab.apiserver.errors import StatusError
-from controller.tools.lab.apiserver.server import LabServer, write_kubeconfig
-from controller.tools.lab.cluster import Cluster
+from lab.apiserver.errors import StatusError
+from lab.apiserver.server import LabServer, write_kubeconfig
+from lab.cluster import Cluster
 from tests.fuzz import bad_responses, corpus
 from tests.fuzz.log_counter import LogCounter
 from tests.fuzz.mutations import encode, mutate_structure

@@ -24,8 +24,8 @@ from controller.manager.manager import Manager
 from controller.manager.options import parse_options
 from controller.manager.wiring import build_manager
 from controller.tools.addon import Introspection
-from controller.tools.lab.apiserver.errors import StatusError
-from controller.tools.lab.apiserver.server import write_kubeconfig
+from lab.apiserver.errors import StatusError
+from lab.apiserver.server import write_kubeconfig
 from tests.fuzz.attacks import ATTACKS, CPU, METRIC, VICTIM, Attack, Object, Tenant, build_metric
 from tests.fuzz.cpu_time import IS_METERED, MeteredLoop
 from tests.fuzz.mutations import encode

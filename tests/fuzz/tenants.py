@@ -11,12 +11,12 @@ from urllib.parse import parse_qs
 
 from aiohttp import web
 
-from controller.tools.lab.apiserver.server import LabServer
-from controller.tools.lab.clock import LabClock
-from controller.tools.lab.cluster import Cluster
-from controller.tools.lab.prometheus.series import SeriesStore
-from controller.tools.lab.prometheus.server import LabPrometheus
 from controller.util.timestamps import NANOSECONDS, Now
+from lab.apiserver.server import LabServer
+from lab.clock import LabClock
+from lab.cluster import Cluster
+from lab.prometheus.series import SeriesStore
+from lab.prometheus.server import LabPrometheus
 from tests.fuzz.attacks import METRIC, VICTIM, Object, Tenant
 from tests.fuzz.mutations import encode
 from tests.fuzz.proxy import Proxy

@@ -13,7 +13,7 @@ from controller.kube.discovery import VALID_S, Discovery, NoMatch
 from controller.kube.errors import ApiError, ClientError, ResponseTooLarge, TransportError
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import LINE_BYTES_MAX, RESPONSE_BYTES_MAX, LineSplitter
-from controller.tools.lab.apiserver.server import LabServer
+from lab.apiserver.server import LabServer
 from tests.fuzz import corpus
 from tests.fuzz.bad_responses import endless
 from tests.fuzz.mutations import encode

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 from aiohttp import web
 
-from controller.tools.lab.apiserver.server import LabServer
+from lab.apiserver.server import LabServer
 from tests.integration.cli.fakes import FakeCluster
 from tests.support import raw_server
 from tests.support.cluster import forwarding

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 
 import msgspec
 
-from controller.tools.lab.listener import stop_accepting
+from lab.listener import stop_accepting
 
 WAIT_S = 30
 """A generous deadline for operations that should finish at once."""

@@ -82,13 +82,13 @@ def _parse_cpu(text: str) -> dict[str, Any]:
     return {"type": "Resource", "resource": {"name": "cpu", "target": target}}
 
 
-async def run(args: argparse.Namespace) -> int:
+async def run(args: argparse.Namespace) -> int:  # noqa: PLR0915
     """Resolve the metric, run it, and create the HPA. Exit with 1 if it would not scale correctly."""
     from controller.api.codec.watched import decode_watched_autoscaler
     from controller.kube.list_watch import Collection, list_objects
-    from controller.tools.client.create import choose_name
-    from controller.tools.client.workload import open_resolver
+    from controller.tools.resolver.create import choose_name
     from controller.tools.resolver.model import UnresolvedError
+    from controller.tools.resolver.workload import open_resolver
 
     if args.min > args.max:
         raise UsageError(f"--min {args.min} is greater than --max {args.max}")
@@ -190,7 +190,7 @@ async def _find_obstacle(
     cluster: "ClusterAccess", workload: "Workload", definition: "Definition", args: argparse.Namespace
 ) -> str:
     """Return why the active controller could not read the metric, or "". Print the rule if it lacks one."""
-    from controller.tools.client import create
+    from controller.tools.resolver import create
 
     sources = cluster.sources
     if definition.rule is not None and not create.is_rule_installed(definition, sources):

@@ -67,7 +67,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 async def run(args: argparse.Namespace) -> int:
     """Print the findings. Return 1 if there are problems; warnings alone return 0."""
-    from controller.tools.client.snapshot import collect_snapshot
+    from controller.tools.doctor.collect import collect_snapshot
 
     namespace, _, name = (args.hpa or "").rpartition("/")
     if args.all_namespaces and (name or args.namespace):

@@ -24,9 +24,9 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 async def run(args: argparse.Namespace) -> int:
     """Print each series with its current value per pod."""
-    from controller.tools.client.workload import open_resolver
     from controller.tools.formatting import format_amount
     from controller.tools.resolver.candidates import RESOLVED_MAX, describe_candidates, find_names
+    from controller.tools.resolver.workload import open_resolver
 
     if not re.fullmatch(r"[\w:.]*", args.match):
         raise UsageError(f"invalid --match {args.match!r}: expected a part of a series name, such as requests")

@@ -45,7 +45,7 @@ from controller.tools.errors import UnreachableError
 from controller.tools.explain.metrics import explain_queries
 from controller.tools.explain.response import QueryExplanation
 from controller.tools.formatting import metric_name
-from controller.tools.resolver.probe import build_prober
+from controller.tools.introspection.probe import build_prober
 from controller.tools.summary import get_values_milli
 from controller.util.clock import SystemClock
 

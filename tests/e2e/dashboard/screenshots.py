@@ -6,8 +6,8 @@ The lab runs in virtual time, so that the pictures do not depend on the speed of
 import asyncio
 from pathlib import Path
 
-from controller.tools.lab.lab import BUILT_IN
-from controller.tools.lab.scenario import load_scenario
+from lab.lab import BUILT_IN
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import start_lab
 from tests.support.browser import launch_browser
 from tests.support.lab.clock import run_in_virtual_time

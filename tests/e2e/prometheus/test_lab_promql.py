@@ -10,8 +10,8 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
-from controller.tools.lab.prometheus.promql import PromQLError, evaluate
-from controller.tools.lab.prometheus.series import NAME_LABEL, RETENTION_S, SeriesStore
+from lab.prometheus.promql import PromQLError, evaluate
+from lab.prometheus.series import NAME_LABEL, RETENTION_S, SeriesStore
 from tests.e2e.prometheus.programs import Prometheus, make_blocks
 from tests.e2e.prometheus.stored_series import STEP_S, STEPS, open_metrics, stored_series
 

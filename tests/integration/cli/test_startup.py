@@ -40,4 +40,5 @@ def test_invalid_prometheus_rules_prevent_start(cluster: FakeCluster, tmp_path: 
     rules.write_text("rules:\n- metricsQuery: a\n")
     flags = [cluster.flag()] if command == "run" else ["--duration=1s", "--"]
     flags += ["--metrics-source=external=prometheus", f"--prometheus-rules={rules}", f"--prometheus-url={cluster.url}"]
-    run_python("-m", "controller", command, *flags).assert_error(2, f"{rules}:2")
+    program = ["controller", "run"] if command == "run" else ["lab"]
+    run_python("-m", *program, *flags).assert_error(2, f"{rules}:2")

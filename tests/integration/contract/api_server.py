@@ -15,8 +15,8 @@ from typing import Any
 import aiohttp
 import msgspec
 
-from controller.tools.lab.apiserver.server import LabServer
-from controller.tools.lab.cluster import Cluster
+from lab.apiserver.server import LabServer
+from lab.cluster import Cluster
 from tests.support.trust import create_client_context
 
 TIMEOUT_S = 120

@@ -17,8 +17,8 @@ from controller.informer.scales import CachedScaleClient
 from controller.kube.discovery import Discovery
 from controller.kube.errors import NotFound, ServerFailure, WriteBlocked
 from controller.kube.scale import ScaleClient
-from controller.tools.lab.apiserver.faults import FaultTarget, Reject
-from controller.tools.lab.apiserver.server import LabServer
+from lab.apiserver.faults import FaultTarget, Reject
+from lab.apiserver.server import LabServer
 from tests.support.control_loop.fakes import FakeMonitor
 from tests.support.control_loop.tasks import now_s
 from tests.support.kube_clients import always, connected_to, half

@@ -11,10 +11,10 @@ from typing import Any
 import structlog
 
 from controller.api.status import Condition
-from controller.cli.commands.lab.activity import Activity
-from controller.cli.commands.lab.runner import build_manager, build_options
-from controller.tools.lab.lab import Lab
-from controller.tools.lab.scenario import Scenario
+from lab.cli.activity import Activity
+from lab.cli.runner import build_manager, build_options
+from lab.lab import Lab
+from lab.scenario import Scenario
 from tests.support.recordings.checks import check_recordings, check_unchanged
 
 _TIMEOUT_S = 900

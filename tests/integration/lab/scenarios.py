@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping, Sequence
 
-from controller.tools.lab.apiserver.resources import Object
-from controller.tools.lab.load import CurveSpec, Equivalent, Load, LoadSpec, LocalReference, PointSpec
-from controller.tools.lab.scenario import LabSpec, Scenario, ScenarioObject
+from lab.apiserver.resources import Object
+from lab.load import CurveSpec, Equivalent, Load, LoadSpec, LocalReference, PointSpec
+from lab.scenario import LabSpec, Scenario, ScenarioObject
 from tests.support.lab.objects import deployment, hpa
 
 INITIAL_REPLICAS = 3

@@ -5,10 +5,10 @@ import json
 
 import pytest
 
-from controller.cli.commands.lab.runner import LabClockAdapter
-from controller.tools.lab.apiserver.faults import FaultTarget, Reject
-from controller.tools.lab.apiserver.server import set_introspection_address
 from controller.util.clock import SystemClock
+from lab.apiserver.faults import FaultTarget, Reject
+from lab.apiserver.server import set_introspection_address
+from lab.cli.runner import LabClockAdapter
 from tests.integration.lab.harness import Harness, start_lab
 from tests.integration.lab.scenarios import CPU, build_scenario
 from tests.integration.lab.test_diagnosis import run, run_json

@@ -1,4 +1,4 @@
-"""The `hpa-controller lab` command."""
+"""The `python -m lab` command."""
 
 import contextlib
 import io
@@ -14,9 +14,9 @@ from typing import Any, NamedTuple
 import pytest
 import structlog
 
-from controller.cli.main import main
 from controller.telemetry import log
-from controller.tools.lab import clock
+from lab import clock
+from lab.cli.command import main
 from tests.support.lab.clock import VirtualTimeLoop
 
 MANIFESTS = """
@@ -69,7 +69,7 @@ def run_lab(*arguments: str, stdout: io.StringIO | None = None) -> Result:
         patch.setattr(clock, "ScaledLoop", lambda _: VirtualTimeLoop())
         patch.setattr(log, "configure", lambda *_: None)
         try:
-            code: object = main(["lab", "--speed=40", "--duration=2m", *arguments])
+            code: object = main(["--speed=40", "--duration=2m", *arguments])
         except SystemExit as error:
             code = error.code
     return Result(code, output.getvalue(), errors.getvalue())
@@ -177,7 +177,7 @@ def test_signal_stops_lab_unless_ignored(number: signal.Signals, disposition: si
 
 def test_process_exits_cleanly_on_sigterm_despite_full_log_disk(tmp_path: Path) -> None:
     with subprocess.Popen(
-        [sys.executable, "-m", "controller", "lab", "--output=json", "--log-file=/dev/full", "--duration=10m"],
+        [sys.executable, "-m", "lab", "--output=json", "--log-file=/dev/full", "--duration=10m"],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         env={**os.environ, "TMPDIR": str(tmp_path)},
@@ -231,7 +231,7 @@ def test_port_in_use_is_reported() -> None:
 def test_full_standard_output_stops_lab() -> None:
     with Path("/dev/full").open("w") as full:
         result = subprocess.run(
-            [sys.executable, "-m", "controller", "lab"], stdout=full, stderr=subprocess.PIPE, timeout=300, check=False
+            [sys.executable, "-m", "lab"], stdout=full, stderr=subprocess.PIPE, timeout=300, check=False
         )
     assert result.returncode == 2
     assert b"standard output: no space left" in result.stderr

@@ -12,12 +12,12 @@ import aiohttp
 import pytest
 import yaml
 
-from controller.cli.commands.lab.runner import LabClockAdapter
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.rules import HPA_RULES
-from controller.tools.lab.apiserver.server import set_introspection_address
-from controller.tools.lab.scenario import load_scenario
 from controller.util.clock import SystemClock
+from lab.apiserver.server import set_introspection_address
+from lab.cli.runner import LabClockAdapter
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import Harness, start_lab
 from tests.integration.lab.test_diagnosis import CASES, run, run_json
 from tests.support.cli import run_cli

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import yaml
 
-import controller.tools.lab
-from controller.tools.lab.scenario import load_scenario
+import lab
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import Harness, start_lab
 from tests.support.cli import Result, run_cli
 from tests.support.lab.clock import run_in_virtual_time
 
-SHOP = Path(controller.tools.lab.__file__).parent / "scenarios" / "shop.yaml"
+SHOP = Path(lab.__file__).parent / "scenarios" / "shop.yaml"
 CREATE = "create deployment/checkout --max 10"
 REQUESTS = f"{CREATE} --metric http_requests_total"
 

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from controller.cli.commands.lab.runner import LabClockAdapter
-from controller.tools.lab.apiserver.server import set_introspection_address
-from controller.tools.lab.lab import BUILT_IN
-from controller.tools.lab.scenario import load_scenario
 from controller.util.clock import SystemClock
+from lab.apiserver.server import set_introspection_address
+from lab.cli.runner import LabClockAdapter
+from lab.lab import BUILT_IN
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import Harness, start_lab
 from tests.support.cli import Result, run_cli
 from tests.support.lab.clock import run_in_virtual_time
@@ -152,7 +152,7 @@ def test_hpa_beyond_the_history_limit_is_not_healthy(tmp_path: Path, monkeypatch
         async with start_lab(load_scenario(scenario)) as harness:
             await asyncio.sleep(62)
             assert (await run_json(harness, "doctor"))["healthy"] == ["default/app"]
-            monkeypatch.setattr("controller.tools.client.snapshot._EXPLAINED_MAX", 0)
+            monkeypatch.setattr("controller.tools.doctor.collect._EXPLAINED_MAX", 0)
             report = await run_json(harness, "doctor")
             assert report["healthy"] == []
             assert [gap["links"] for gap in report["unchecked"]] == [["metric", "value", "response"]]

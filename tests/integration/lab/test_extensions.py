@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from controller.tools.lab.scenario import load_scenario
 from controller.tools.recording.replay import group_recordings
 from controller.tools.variants import AS_RECORDED, Variant
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import Harness, start_lab
 from tests.integration.lab.scenarios import CPU, build_scenario, reference
 from tests.support.cli import run_cli

@@ -3,8 +3,8 @@
 import asyncio
 from itertools import pairwise
 
-from controller.tools.lab.apiserver.faults import Delay, FaultTarget
-from controller.tools.lab.metrics import FeedSample
+from lab.apiserver.faults import Delay, FaultTarget
+from lab.metrics import FeedSample
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.scenarios import CPU, build_scenario, external_metric
 from tests.support.lab.clock import run_in_virtual_time

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from controller.tools.lab.faults import NAMED_FAULTS
-from controller.tools.lab.scenario import load_scenario
+from lab.faults import NAMED_FAULTS
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import start_lab
 from tests.support.lab.clock import run_in_virtual_time
 

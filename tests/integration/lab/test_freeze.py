@@ -4,7 +4,7 @@ import asyncio
 
 from controller.tools.client.modes import run_command
 from controller.tools.client.options import ControllerLocation
-from controller.tools.lab.scenario import load_scenario
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.test_manifest_sets import QUEUES
 from tests.support.lab.clock import run_in_virtual_time

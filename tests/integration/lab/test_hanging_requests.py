@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from controller.tools.lab.apiserver.faults import Delay, FaultTarget
+from lab.apiserver.faults import Delay, FaultTarget
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.scenarios import CPU, build_scenario
 from tests.support.lab.clock import run_in_virtual_time

@@ -10,12 +10,12 @@ from typing import cast
 import pytest
 import yaml
 
-from controller.cli.commands.lab.activity import Activity
-from controller.cli.commands.lab.runner import build_manager, build_options
 from controller.manager.manager import Manager
 from controller.tools.addon import Introspection
 from controller.tools.dashboard.model import DetailQuery
-from controller.tools.lab.lab import Lab
+from lab.cli.activity import Activity
+from lab.cli.runner import build_manager, build_options
+from lab.lab import Lab
 from tests.integration.lab.scenarios import CPU, build_scenario
 from tests.support.cli import Result, run_cli
 from tests.support.lab.clock import run_in_virtual_time

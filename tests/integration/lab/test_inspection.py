@@ -9,11 +9,11 @@ import aiohttp
 import pytest
 from rich.console import Console
 
-from controller.cli.commands.lab.activity import Activity
-from controller.cli.commands.lab.views import LiveView, explain_command, summary_table
 from controller.cli.main import main as run_cli
-from controller.tools.lab.lab import BUILT_IN, ReplicaStats, RunSummary
-from controller.tools.lab.scenario import load_scenario
+from lab.cli.activity import Activity
+from lab.cli.views import LiveView, explain_command, summary_table
+from lab.lab import BUILT_IN, ReplicaStats, RunSummary
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import start_lab
 from tests.support.lab.clock import run_in_virtual_time
 

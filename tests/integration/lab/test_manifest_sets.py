@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from controller.tools.lab.scenario import load_scenario
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import start_lab
 from tests.support.lab.clock import run_in_virtual_time
 

@@ -3,7 +3,7 @@
 import asyncio
 from pathlib import Path
 
-from controller.tools.lab.scenario import load_scenario
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.test_diagnosis import run
 from tests.support.lab.clock import run_in_virtual_time

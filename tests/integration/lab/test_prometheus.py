@@ -7,10 +7,10 @@ from typing import Any
 import aiohttp
 import pytest
 
-from controller.tools.lab.clock import DEFAULT_START, LabClock
-from controller.tools.lab.prometheus.promql import PromQLError, UnsupportedPromQLError, evaluate, extrapolate_increase
-from controller.tools.lab.prometheus.series import LOOK_BACK_S, RETENTION_S, SeriesStore
-from controller.tools.lab.prometheus.server import LabPrometheus
+from lab.clock import DEFAULT_START, LabClock
+from lab.prometheus.promql import PromQLError, UnsupportedPromQLError, evaluate, extrapolate_increase
+from lab.prometheus.series import LOOK_BACK_S, RETENTION_S, SeriesStore
+from lab.prometheus.server import LabPrometheus
 from tests.support.lab.clock import ManualClock
 
 BEGIN_S = DEFAULT_START.timestamp()

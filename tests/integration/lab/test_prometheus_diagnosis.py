@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from controller.tools.lab.scenario import load_scenario
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import Harness, start_lab
 from tests.support.cli import run_cli
 from tests.support.fake_prometheus import fake_prometheus, sample

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from controller.cli.commands.lab.runner import build_options, describe_sources, with_prometheus_url
-from controller.tools.lab.lab import BUILT_IN
-from controller.tools.lab.metrics import RESOURCE_METRICS
-from controller.tools.lab.scenario import Scenario, load_scenario
+from lab.cli.runner import build_options, describe_sources, with_prometheus_url
+from lab.lab import BUILT_IN
+from lab.metrics import RESOURCE_METRICS
+from lab.scenario import Scenario, load_scenario
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.scenarios import CPU, INITIAL_REPLICAS, build_scenario, external_metric
 from tests.support.lab.clock import run_in_virtual_time

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from controller.cli.commands.lab.runner import LabClockAdapter
-from controller.tools.lab.apiserver.server import set_introspection_address
-from controller.tools.lab.scenario import load_scenario
 from controller.util.clock import SystemClock
+from lab.apiserver.server import set_introspection_address
+from lab.cli.runner import LabClockAdapter
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.test_diagnosis import CASES, run, run_json
 from tests.support.lab.clock import run_in_virtual_time

@@ -11,10 +11,10 @@ import pytest
 import yaml
 
 import controller.tools
-from controller.cli.commands.lab.runner import LabClockAdapter
-from controller.tools.lab.apiserver.server import set_introspection_address
-from controller.tools.lab.scenario import load_scenario
 from controller.util.clock import SystemClock
+from lab.apiserver.server import set_introspection_address
+from lab.cli.runner import LabClockAdapter
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.test_diagnosis import run_json
 from tests.support.lab.clock import run_in_virtual_time

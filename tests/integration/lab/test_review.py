@@ -13,19 +13,19 @@ from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.spec import Autoscaler, Reference
 from controller.metrics.options import ServerSettings, SourceSettings
 from controller.metrics.prometheus.server import PrometheusServer
-from controller.tools.client.review import Context, review_hpa
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.prometheus import RUN_DOCTOR, apply_reviews, check_queries
 from controller.tools.diagnosis.snapshot import Review
-from controller.tools.lab.apiserver.server import LabServer
-from controller.tools.lab.clock import LabClock
-from controller.tools.lab.prometheus.series import SeriesStore
-from controller.tools.lab.prometheus.server import LabPrometheus
+from controller.tools.doctor.review import Context, review_hpa
 from controller.tools.resolver.model import UnresolvedError, Workload
 from controller.tools.resolver.repair import repair_query
 from controller.tools.resolver.resolver import Resolver, read_metrics
 from controller.tools.resolver.shape import Shape
+from lab.apiserver.server import LabServer
+from lab.clock import LabClock
+from lab.prometheus.series import SeriesStore
+from lab.prometheus.server import LabPrometheus
 from tests.support import builders as b
 from tests.support.kube_clients import connected_to
 

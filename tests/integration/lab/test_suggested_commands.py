@@ -5,9 +5,9 @@ import shlex
 
 import pytest
 
-from controller.cli.commands.lab.views import resolver_commands
-from controller.tools.lab.lab import BUILT_IN
-from controller.tools.lab.scenario import load_scenario
+from lab.cli.views import resolver_commands
+from lab.lab import BUILT_IN
+from lab.scenario import load_scenario
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.test_prometheus_diagnosis import run
 from tests.support.lab.clock import run_in_virtual_time

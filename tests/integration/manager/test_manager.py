@@ -21,10 +21,10 @@ from controller.manager.options import OptionsError
 from controller.manager.wiring import build_manager
 from controller.server.listener import BindError
 from controller.tools.addon import Introspection
-from controller.tools.lab.apiserver.faults import FaultTarget, Reject
-from controller.tools.lab.apiserver.server import LabServer, write_kubeconfig
-from controller.tools.lab.metrics import FeedSample
 from controller.util.timestamps import NANOSECONDS, Now
+from lab.apiserver.faults import FaultTarget, Reject
+from lab.apiserver.server import LabServer, write_kubeconfig
+from lab.metrics import FeedSample
 from tests.support.cluster.server_process import run_process
 from tests.support.control_loop.fakes import LoopClock
 from tests.support.control_loop.stub_cluster import parse_options

@@ -12,7 +12,7 @@ from controller.kube.config import load
 from controller.kube.errors import Conflict, NotFound
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
-from controller.tools.lab.apiserver.server import LabServer, write_kubeconfig
+from lab.apiserver.server import LabServer, write_kubeconfig
 from tests.support.kube_clients import FakeLeadership, LoopClock, Recorder, half
 
 BODY = bytes(range(256))

@@ -31,10 +31,10 @@ from controller.server.metrics_api.discovery import DISCOVERY_BYTES_MAX
 from controller.server.metrics_api.front_proxy import CONFIG_MAP, NAMESPACE
 from controller.server.metrics_api.requests import MetricsApiError, parse_path
 from controller.server.metrics_api.server import AGGREGATOR
-from controller.tools.lab.apiserver.server import LabServer
-from controller.tools.lab.metrics import FeedSample
 from controller.util.fairness import REQUESTER, Pacer
 from controller.util.flags import is_namespace
+from lab.apiserver.server import LabServer
+from lab.metrics import FeedSample
 from tests.support.cluster.certificates import CertificateAuthority, Credential
 from tests.support.cluster.forwarding import Forwarder, serving
 from tests.support.cluster.waiting import wait_until

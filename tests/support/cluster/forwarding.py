@@ -11,7 +11,7 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from controller.tools.lab.listener import stop_accepting
+from lab.listener import stop_accepting
 from tests.support.trust import create_client_context, disable_strict_verification
 
 if TYPE_CHECKING:

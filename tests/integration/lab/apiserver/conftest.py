@@ -3,7 +3,7 @@ from collections.abc import AsyncIterator
 import aiohttp
 import pytest
 
-from controller.tools.lab.apiserver.server import LabServer
+from lab.apiserver.server import LabServer
 from tests.integration.lab.apiserver.client import Client
 
 

@@ -1,7 +1,7 @@
 """Discovery, OpenAPI, version and health endpoints."""
 
-from controller.tools.lab.apiserver.server import LabServer
-from controller.tools.lab.metrics import CUSTOM_METRICS, EXTERNAL_METRICS, RESOURCE_METRICS, FeedSample, ObjectKey
+from lab.apiserver.server import LabServer
+from lab.metrics import CUSTOM_METRICS, EXTERNAL_METRICS, RESOURCE_METRICS, FeedSample, ObjectKey
 from tests.integration.lab.apiserver.client import Client
 from tests.support.lab.objects import rollout_definition
 

@@ -4,7 +4,7 @@ import random
 import aiohttp
 import pytest
 
-from controller.tools.lab.apiserver.faults import (
+from lab.apiserver.faults import (
     Delay,
     Disconnect,
     Drop,
@@ -17,8 +17,8 @@ from controller.tools.lab.apiserver.faults import (
     Reorder,
     Silence,
 )
-from controller.tools.lab.apiserver.routes import parse_route
-from controller.tools.lab.apiserver.server import LabServer
+from lab.apiserver.routes import parse_route
+from lab.apiserver.server import LabServer
 from tests.integration.lab.apiserver.client import Client
 from tests.support.lab.objects import CONFIG_MAP_PATH, DEPLOYMENT_PATH, HPA_PATH, HPAS, config_map, deployment, hpa
 

@@ -2,8 +2,8 @@ from typing import Any
 
 import pytest
 
-from controller.tools.lab.apiserver.server import LabServer
-from controller.tools.lab.metrics import RESOURCE_METRICS, FeedSample, FeedUsage, ObjectKey
+from lab.apiserver.server import LabServer
+from lab.metrics import RESOURCE_METRICS, FeedSample, FeedUsage, ObjectKey
 from tests.integration.lab.apiserver.client import Client
 from tests.support.lab.objects import pod
 

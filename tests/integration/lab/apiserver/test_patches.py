@@ -2,8 +2,8 @@ from typing import Any
 
 import pytest
 
-from controller.tools.lab.apiserver.errors import StatusError
-from controller.tools.lab.apiserver.patches import JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, apply_patch
+from lab.apiserver.errors import StatusError
+from lab.apiserver.patches import JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, apply_patch
 from tests.integration.lab.apiserver.client import Client
 from tests.support.lab.objects import CONFIG_MAP_PATH, DEPLOYMENT_PATH, config_map, deployment
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from controller.tools.lab.apiserver.server import LabServer
-from controller.tools.lab.cluster import Cluster
+from lab.apiserver.server import LabServer
+from lab.cluster import Cluster
 from tests.integration.lab.apiserver.client import Client
 from tests.support.lab.objects import (
     CONFIG_MAP_PATH,

@@ -5,7 +5,7 @@ import aiohttp
 import pytest
 import yaml
 
-from controller.tools.lab.apiserver.server import LabServer, write_kubeconfig
+from lab.apiserver.server import LabServer, write_kubeconfig
 from tests.integration.lab.apiserver.client import Client
 from tests.support.lab.objects import CONFIG_MAP_PATH, HPA_PATH, HPAS, POD_PATH, config_map, hpa, pod
 

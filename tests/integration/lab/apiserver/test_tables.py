@@ -2,9 +2,9 @@ from typing import Any
 
 import pytest
 
-from controller.tools.lab.apiserver.server import LabServer
-from controller.tools.lab.apiserver.tables import format_targets, human_duration
-from controller.tools.lab.cluster import Cluster
+from lab.apiserver.server import LabServer
+from lab.apiserver.tables import format_targets, human_duration
+from lab.cluster import Cluster
 from tests.integration.lab.apiserver.client import Client
 from tests.support.lab.objects import (
     DEPLOYMENT_PATH,

@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator
 import aiohttp
 import pytest
 
-from controller.tools.lab.apiserver import watch
-from controller.tools.lab.apiserver.server import LabServer
-from controller.tools.lab.cluster import Cluster
+from lab.apiserver import watch
+from lab.apiserver.server import LabServer
+from lab.cluster import Cluster
 from tests.integration.lab.apiserver.client import TIMEOUT_S, Client
 from tests.support.lab.objects import CONFIG_MAP_PATH, DEPLOYMENT_PATH, HPA_PATH, POD_PATH, config_map, deployment, pod
 

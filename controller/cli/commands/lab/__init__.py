@@ -1,1 +1,0 @@
-"""The `lab` command: runs `controller.tools.lab` and the controller together, and displays their activity."""

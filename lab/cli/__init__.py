@@ -1,0 +1,1 @@
+"""The `lab` command: runs `lab` and the controller together, and displays their activity."""
