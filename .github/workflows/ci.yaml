@@ -54,6 +54,8 @@ jobs:
           sudo apt-get install --yes debian-archive-keyring uidmap
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run cluster
+        env:
+          DEBIAN_MIRROR: ${{ vars.DEBIAN_MIRROR }}
 
   kind:
     runs-on: ubuntu-24.04

@@ -30,7 +30,10 @@ jobs:
         with:
           path: ~/.cache/hpa-controller
           key: e2e-tools-${{ hashFiles('tests/support/cluster/tools/**', 'tests/support/cluster/install_*.py') }}
+      - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
       - run: make --keep-going e2e-long
+        env:
+          DEBIAN_MIRROR: ${{ vars.DEBIAN_MIRROR }}
 
   newest-client:
     runs-on: ubuntu-24.04

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 
 from tests.support.cluster.api_client import CONNECTION_ERRORS
+from tests.support.cluster.install_demo_tools import find_demo_tool
 from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE
 from tests.support.cluster.programs import find_program
 from tests.support.cluster.server_process import ServerProcess, reserve_port
@@ -51,13 +52,15 @@ class Prometheus:
 
     @classmethod
     @asynccontextmanager
-    async def start(cls, directory: Path, log: Path, configuration: str = "") -> AsyncIterator[Prometheus]:
-        """Start Prometheus on the directory's `data` TSDB. `configuration` is the content of prometheus.yml."""
+    async def start(
+        cls, directory: Path, log: Path, configuration: str = "", *, major_version: int = 3
+    ) -> AsyncIterator[Prometheus]:
+        """Start Prometheus 2 or 3 on the directory's `data` TSDB. `configuration` is the content of prometheus.yml."""
         (directory / "prometheus.yml").write_text(configuration)
         with reserve_port() as holder:
             port = int(holder.getsockname()[1])
         command: list[str | Path] = [
-            find_program("prometheus"),
+            find_demo_tool("prometheus") if major_version == 2 else find_program("prometheus"),
             f"--config.file={directory / 'prometheus.yml'}",
             f"--storage.tsdb.path={directory / 'data'}",
             f"--web.listen-address=127.0.0.1:{port}",

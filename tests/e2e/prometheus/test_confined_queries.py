@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import math
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import aiohttp
+import pytest
 from hypothesis import HealthCheck, given, settings
 
 from controller.metrics.prometheus.promql.queries import parse_query
@@ -99,7 +101,8 @@ def is_equal(one: Result, other: Result) -> bool:
     )
 
 
-async def test_rewritten_queries_are_equivalent_and_confined(tmp_path: Path) -> None:
+@pytest.mark.parametrize("major_version", [2, 3])
+async def test_rewritten_queries_are_equivalent_and_confined(tmp_path: Path, major_version: int) -> None:
     full, other = tmp_path / "full", tmp_path / "other"
     full.mkdir()
     other.mkdir()
@@ -107,9 +110,10 @@ async def test_rewritten_queries_are_equivalent_and_confined(tmp_path: Path) -> 
     # The baseline needs some data: newer Prometheus versions reorder matchers only then, which affects the labels of
     # absent().
     await make_blocks(format_samples(["of_no_query"]), other)
+    start = partial(Prometheus.start, major_version=major_version)
     async with AsyncExitStack() as stack:
-        with_series = await stack.enter_async_context(Prometheus.start(full, tmp_path / "full.log"))
-        without = await stack.enter_async_context(Prometheus.start(other, tmp_path / "other.log"))
+        with_series = await stack.enter_async_context(start(full, tmp_path / "full.log"))
+        without = await stack.enter_async_context(start(other, tmp_path / "other.log"))
         session = await stack.enter_async_context(aiohttp.ClientSession())
         answered = rejected = found = 0
         for query in generate_queries():

@@ -8,6 +8,8 @@ from itertools import permutations, product
 from random import Random
 from typing import TYPE_CHECKING
 
+import pytest
+
 from controller.metrics.options import ServerSettings, SourceSettings
 from controller.metrics.prometheus.matchers import Matchers
 from controller.metrics.prometheus.responses import PrometheusError
@@ -137,11 +139,12 @@ async def compare(server: PrometheusServer, rule: str, labels: Sequence[str]) ->
     return covered
 
 
-async def test_shared_and_separate_queries_give_the_same_readings(tmp_path: Path) -> None:
+@pytest.mark.parametrize("major_version", [2, 3])
+async def test_shared_and_separate_queries_give_the_same_readings(tmp_path: Path, major_version: int) -> None:
     await make_blocks(format_samples(), tmp_path)
     random, covered = Random(0), Counter[str]()  # noqa: S311
     async with (
-        Prometheus.start(tmp_path, tmp_path / "prometheus.log") as prometheus,
+        Prometheus.start(tmp_path, tmp_path / "prometheus.log", major_version=major_version) as prometheus,
         PinningProxy.start(prometheus.url, _AT_S) as proxy,
     ):
         server = PrometheusServer(ServerSettings(proxy.url))

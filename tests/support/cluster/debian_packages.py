@@ -1,10 +1,12 @@
 """Download Debian packages and unpack their binaries into the cache, without root.
 
-The version is whichever the machine's apt sources provide.
+A package comes from the machine's apt sources, or from another suite on the same mirror. The machine's apt
+configuration is never changed. On a system other than Debian, set DEBIAN_MIRROR to the URL of a Debian mirror.
 """
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import tempfile
@@ -18,31 +20,80 @@ if TYPE_CHECKING:
 
 _FETCH_TIMEOUT_S = 600.0
 _SHOWN_LINES = 5
+_KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 
 
 def fetch(package: DebianPackage, directory: Path) -> str:
     """Download the package's binaries into a directory and return the package version."""
     _require("apt-get", package, directory)
     _require("dpkg-deb", package, directory)
-    with tempfile.TemporaryDirectory(prefix=f".{package.name}.", dir=directory) as scratch:
-        version, programs = _unpack(package, package.name, Path(scratch))
+    with tempfile.TemporaryDirectory(prefix=f".{package.name}.", dir=directory) as name:
+        scratch = Path(name)
+        options = [] if package.suite is None else _index_suite(package, scratch)
+        version, programs = _unpack(package, package.name, scratch, options)
         for program in package.programs:
             found = programs / program
             if not found.is_file() and program != package.name:
-                # Debian 13 ships promtool as a separate package.
-                found = _unpack(package, program, Path(scratch))[1] / program
+                # Since Debian 13, promtool is a separate package.
+                found = _unpack(package, program, scratch, options)[1] / program
             if not found.is_file():
                 raise ProgramError(f"{package.name} {version} has no /usr/bin/{program}")
+            if reason := package.check_program(found):
+                raise ProgramError(f"{program} of {package.name} {version} is {reason}")
             found.replace(directory / program)
     package.note_path(directory).write_text(f"{version}\n")
     return version
 
 
-def _unpack(package: DebianPackage, name: str, scratch: Path) -> tuple[str, Path]:
+def _index_suite(package: DebianPackage, scratch: Path) -> list[str]:
+    """Build a private index of the package's suite, and return the apt options that select it."""
+    sources = scratch / "sources.list"
+    options = [
+        *_create_private_state(scratch),
+        f"--option=Dir::Etc::SourceList={sources}",
+        "--option=Dir::Etc::SourceParts=/dev/null",
+    ]
+    failures = []
+    for mirror in _list_mirrors(package, scratch):
+        # Only Debian's own archive passes the signature check.
+        sources.write_text(f"deb [signed-by={_KEYRING} target=Packages] {mirror} {package.suite} main\n")
+        try:
+            _run(package, ["apt-get", *options, "--error-on=any", "--quiet", "update"], scratch)
+        except ProgramError as error:
+            failures.append(str(error))
+        else:
+            return options
+    failures.append(f"{package.name}: no apt source has Debian {package.suite}; set DEBIAN_MIRROR to a mirror's URL")
+    raise ProgramError("\n".join(failures))
+
+
+def _list_mirrors(package: DebianPackage, scratch: Path) -> list[str]:
+    """Return $DEBIAN_MIRROR, or the URLs of the machine's apt sources with the likeliest first."""
+    if mirror := os.environ.get("DEBIAN_MIRROR"):
+        return [mirror]
+    command = ["apt-get", "indextargets", "--no-release-info", "--format", "$(REPO_URI)"]
+    mirrors = set(_run(package, command, scratch).split())
+    return sorted(mirrors, key=lambda url: (not url.endswith("/debian/"), url))
+
+
+def _create_private_state(scratch: Path) -> list[str]:
+    """Create empty state and cache directories for apt, and return the options that select them."""
+    for part in ("state/lists/partial", "cache/archives/partial"):
+        (scratch / part).mkdir(parents=True)
+    settings = {
+        "Dir::State": scratch / "state",
+        "Dir::State::status": "/var/lib/dpkg/status",
+        "Dir::Cache": scratch / "cache",
+        "APT::Sandbox::User": "root",
+    }
+    return [f"--option={option}={value}" for option, value in settings.items()]
+
+
+def _unpack(package: DebianPackage, name: str, scratch: Path, options: Sequence[str]) -> tuple[str, Path]:
     """Download and unpack one .deb. Return its version and its `usr/bin` directory."""
     place = scratch / name
     place.mkdir()
-    _download(package, name, place)
+    _download(package, name, place, options)
     archives = sorted(place.glob("*.deb"))
     if len(archives) != 1:
         raise ProgramError(f"{name}: `apt-get download` left {len(archives)} packages instead of one")
@@ -51,21 +102,14 @@ def _unpack(package: DebianPackage, name: str, scratch: Path) -> tuple[str, Path
     return version, place / "unpacked" / "usr" / "bin"
 
 
-def _download(package: DebianPackage, name: str, scratch: Path) -> None:
+def _download(package: DebianPackage, name: str, scratch: Path, options: Sequence[str]) -> None:
     """Download a .deb, retrying with a private package index if the system's index is missing or stale."""
-    download = ["apt-get", "download", "--quiet", name]
     try:
-        _run(package, download, scratch)
+        _run(package, ["apt-get", "download", *options, "--quiet", name], scratch)
     except ProgramError:
-        for part in ("state/lists/partial", "cache/archives/partial"):
-            (scratch / part).mkdir(parents=True)
-        own = {
-            "Dir::State": scratch / "state",
-            "Dir::State::status": "/var/lib/dpkg/status",
-            "Dir::Cache": scratch / "cache",
-            "APT::Sandbox::User": "root",
-        }
-        options = [f"--option={option}={value}" for option, value in own.items()]
+        if options:
+            raise
+        options = _create_private_state(scratch)
         _run(package, ["apt-get", *options, "--quiet", "update"], scratch)
         _run(package, ["apt-get", "download", *options, "--quiet", name], scratch)
 

@@ -7,7 +7,7 @@ from tests.support.cluster.conda import install_programs
 from tests.support.cluster.programs import ProgramError, cache_directory
 
 PACKAGES = {"actionlint": "actionlint=1.7.12", "kubeadm": "kubernetes-node=1.34.3", "prometheus": "prometheus=2.34.0"}
-"""The package that provides each program. The other tests use Debian's Prometheus, which cannot discover pods."""
+"""The package that provides each program. Some query tests also run on this Prometheus 2."""
 
 
 def find_demo_tool(name: str) -> Path:

@@ -106,10 +106,24 @@ class DebianPackage:
     name: str
     programs: tuple[str, ...]
     """Names of the files in its ``/usr/bin``."""
+    suite: str | None = None
+    """The Debian suite to download from, or None for the machine's own."""
+    major_version: int | None = None
+    """The major version that the programs must report, or None for any."""
 
     def find_problem(self, directory: Path) -> str | None:
         """Return why one of the cached binaries is unusable, or None."""
-        return next(filter(None, (_check_executable(directory / program) for program in self.programs)), None)
+        for program in self.programs:
+            if reason := self.check_program(directory / program):
+                return reason
+        return None
+
+    def check_program(self, path: Path) -> str | None:
+        """Return why one binary of the package is unusable, or None."""
+        reason = _check_executable(path)
+        if reason or self.major_version is None:
+            return reason
+        return _check_version(path, rf"version {self.major_version}\.", f"version {self.major_version}")
 
     def version(self, directory: Path) -> str:
         """Return the downloaded version, or a placeholder for binaries supplied by the user."""
@@ -121,9 +135,12 @@ class DebianPackage:
         return directory / f".{self.name}.debian"
 
 
-# Prometheus is very slow to build, and no test depends on its version. mmdebstrap lets the image tests run without a
-# container engine.
-_PACKAGES = (DebianPackage("prometheus", ("prometheus", "promtool")), DebianPackage("mmdebstrap", ("mmdebstrap",)))
+_PACKAGES = (
+    # Prometheus is very slow to build, and no stable Debian release has version 3.
+    DebianPackage("prometheus", ("prometheus", "promtool"), suite="unstable", major_version=3),
+    # mmdebstrap lets the image tests run without a container engine.
+    DebianPackage("mmdebstrap", ("mmdebstrap",)),
+)
 DEBIAN_PACKAGES = {package.name: package for package in _PACKAGES}
 
 
@@ -143,10 +160,12 @@ def cache_directory() -> Path:
 def find_program(name: str) -> Path:
     """Return a binary's path. Raise ProgramError if it is missing or out of date."""
     path = cache_directory() / name
-    if any(name in package.programs for package in DEBIAN_PACKAGES.values()):
-        if reason := _check_executable(path):
-            raise ProgramError(f"{path}: {reason}; `make e2e-tools` fetches it")
-        return path
+    for package in DEBIAN_PACKAGES.values():
+        if name in package.programs:
+            if reason := package.check_program(path):
+                raise ProgramError(f"{path}: {reason}; `make e2e-tools` fetches it")
+            return path
+
     tool = pinned_tools().get(name)
     if tool is None:
         raise ProgramError(f"{name} is not pinned: there is no {TOOLS / name / 'go.mod'}")
@@ -168,7 +187,8 @@ def find_problem(tool: Tool, path: Path) -> str | None:
         size, digest, *_ = [*stamp.read_text().split(), "", ""]
         if size == str(path.stat().st_size):
             return None if digest == tool.digest() else "out of date"
-    return _check_version(tool, path)
+    number = re.escape(tool.version.removeprefix("v"))
+    return _check_version(path, rf"(?<![\d.])v?{number}(?![\w.+-])", tool.version)
 
 
 def write_stamp(tool: Tool, path: Path) -> None:
@@ -187,8 +207,9 @@ def _check_executable(path: Path) -> str | None:
     return None if os.access(path, os.X_OK) else "not executable"
 
 
-def _check_version(tool: Tool, path: Path) -> str | None:
-    command = [str(path), *_VERSION_ARGUMENTS.get(tool.name, ("--version",))]
+def _check_version(path: Path, pattern: str, expected: str) -> str | None:
+    """Return a problem unless the program's version output matches the pattern."""
+    command = [str(path), *_VERSION_ARGUMENTS.get(path.name, ("--version",))]
     try:
         response = subprocess.run(  # noqa: S603  # a binary supplied by the user
             command,
@@ -200,11 +221,10 @@ def _check_version(tool: Tool, path: Path) -> str | None:
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         return f"unable to report its version: {error}"
-    expected = re.escape(tool.version.removeprefix("v"))
-    if re.search(rf"(?<![\d.])v?{expected}(?![\w.+-])", response.stdout):
+    if re.search(pattern, response.stdout):
         return None
     reported = (response.stdout or response.stderr).strip().splitlines()[:1]
-    return f"not {tool.version} (it printed {repr(reported[0]) if reported else 'nothing'})"
+    return f"not {expected} (it printed {repr(reported[0]) if reported else 'nothing'})"
 
 
 def read_pins(path: Path, package: str | None = None) -> Tool:

@@ -116,20 +116,22 @@ def test_user_supplied_binary_must_report_pinned_version(directory: Path, suffix
 # Fake apt-get and dpkg-deb. `split_off` lists binaries that have their own package.
 APT = """#!/bin/sh
 case "$*" in
-*" update") {update}; touch "$LAB_BIN/updated"; exit 0;;
+"indextargets "*) printf '%s\\n' http://mirror.example/debian-security/ http://mirror.example/debian/; exit 0;;
+*" update") {update}; touch "$LAB_BIN/updated"; [ ! -e sources.list ] || cp sources.list "$LAB_BIN"; exit 0;;
 "download "*) {download};;
 *) exit 9;;
 esac
 for name; do :; done
-echo fetched > "${{name}}_2.42.0_amd64.deb"
+echo fetched > "${{name}}_3.5.3_amd64.deb"
 echo "$PWD" >> "$LAB_BIN/calls"
 """
 DPKG = """#!/bin/sh
 case "$1" in
---field) echo 2.42.0+ds-5;;
+--field) echo 3.5.3+ds1-6;;
 --extract)
   case "$2" in *prometheus_* | *mmdebstrap_*) names="{programs}";; *) names="{split_off}";; esac
-  mkdir -p "$3/usr/bin"; for name in $names; do cp /bin/true "$3/usr/bin/$name"; done;;
+  mkdir -p "$3/usr/bin"; cd "$3/usr/bin"
+  for name in $names; do printf '#!/bin/sh\\necho version 3.5.3\\n' > $name; chmod +x $name; done;;
 *) exit 9;;
 esac
 """
@@ -139,7 +141,7 @@ def write_apt(
     tmp_path: Path,
     download: str = ":",
     update: str = ":",
-    programs: str = "prometheus promtool",
+    programs: str = "prometheus promtool mmdebstrap",
     split_off: str = "",
 ) -> str:
     write_program(tmp_path / "apt" / "apt-get", APT.format(download=download, update=update))
@@ -151,12 +153,12 @@ def test_debian_package_is_downloaded_once(directory: Path, tmp_path: Path) -> N
     path = write_apt(tmp_path)
     fetched = run(directory, "prometheus", path=path)
     assert fetched.returncode == 0, fetched.stderr
-    line = f"prometheus 2.42.0+ds-5: {directory / 'prometheus'}, {directory / 'promtool'}\n"
+    line = f"prometheus 3.5.3+ds1-6: {directory / 'prometheus'}, {directory / 'promtool'}\n"
     assert fetched.stdout == line
     assert run(directory, "prometheus", path=path).stdout == line
     (scratch,) = (directory / "calls").read_text().splitlines()
     assert not Path(scratch).exists()
-    assert run(directory, "prometheus", "--list").stdout.endswith(": ready, 2.42.0+ds-5\n")
+    assert run(directory, "prometheus", "--list").stdout.endswith(": ready, 3.5.3+ds1-6\n")
 
     (directory / "promtool").unlink()
     assert run(directory, "prometheus", "--list").stdout.endswith(": missing\n")
@@ -165,7 +167,7 @@ def test_debian_package_is_downloaded_once(directory: Path, tmp_path: Path) -> N
 def test_promtool_is_downloaded_from_separate_package(directory: Path, tmp_path: Path) -> None:
     fetched = run(directory, "prometheus", path=write_apt(tmp_path, programs="prometheus", split_off="promtool"))
     assert fetched.returncode == 0, fetched.stderr
-    assert fetched.stdout == f"prometheus 2.42.0+ds-5: {directory / 'prometheus'}, {directory / 'promtool'}\n"
+    assert fetched.stdout == f"prometheus 3.5.3+ds1-6: {directory / 'prometheus'}, {directory / 'promtool'}\n"
 
 
 NO_PACKAGES = "echo 'E: No packages found' >&2; exit 100"
@@ -175,8 +177,8 @@ NO_PACKAGES = "echo 'E: No packages found' >&2; exit 100"
     ("download", "update", "programs", "message"),
     [
         (NO_PACKAGES, ":", "prometheus", "--quiet prometheus` ended with status 100:\n  E: No packages found"),
-        (NO_PACKAGES, NO_PACKAGES, "prometheus", "--quiet update` ended with status 100:\n  E: No packages found"),
-        (":", ":", "prometheus", "prometheus 2.42.0+ds-5 has no /usr/bin/promtool"),
+        (NO_PACKAGES, NO_PACKAGES, "prometheus", "no apt source has Debian unstable; set DEBIAN_MIRROR"),
+        (":", ":", "prometheus", "prometheus 3.5.3+ds1-6 has no /usr/bin/promtool"),
     ],
 )
 def test_failed_download_is_reported(
@@ -191,10 +193,22 @@ def test_failed_download_is_reported(
 
 def test_download_retries_with_private_index(directory: Path, tmp_path: Path) -> None:
     path = write_apt(tmp_path, download=f'[ -e "$LAB_BIN/updated" ] || {{ {NO_PACKAGES}; }}')
-    fetched = run(directory, "prometheus", path=path)
+    fetched = run(directory, "mmdebstrap", path=path)
     assert fetched.returncode == 0, fetched.stderr
     assert (directory / "updated").exists()
-    assert (directory / ".prometheus.debian").exists()
+    assert (directory / ".mmdebstrap.debian").exists()
+
+
+def test_prometheus_2_is_replaced_from_signed_suite_of_own_mirror(directory: Path, tmp_path: Path) -> None:
+    for name in ("prometheus", "promtool"):
+        write_program(directory / name, "#!/bin/sh\necho 'prometheus, version 2.42.0'\n")
+    assert ": not version 3 " in run(directory, "prometheus", "--list").stdout
+
+    assert run(directory, "prometheus", path=write_apt(tmp_path)).returncode == 0
+    assert ": ready, " in run(directory, "prometheus", "--list").stdout
+    sources = (directory / "sources.list").read_text()
+    assert sources.startswith("deb [signed-by=")
+    assert sources.endswith(" http://mirror.example/debian/ unstable main\n")
 
 
 def test_every_supported_release_can_be_installed() -> None:
