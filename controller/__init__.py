@@ -10,7 +10,7 @@ The design is that of a client-go controller. Start reading at `reconciler/contr
 6. `kube`: the API server client writes them while this instance holds the Lease.
 
 Opt-in features use the same loop: `algorithm.extensions` (safeguards, pause, fallback, schedule and the predictive
-floor, with its daily `forecast`), `algorithm.legacy` (Kubernetes 1.5), `checkpoint` and `api.sharding`.
+floor, with its daily `forecast`), `algorithm.legacy` (Kubernetes 1.5) and `api.sharding`.
 
 `manager` builds, starts and stops these components. `server` and `telemetry` expose health, metrics and logs. `api` and
 `util` hold the shared types and helpers. That is the whole controller.

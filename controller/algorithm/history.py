@@ -85,7 +85,7 @@ class RecentLoad(msgspec.Struct, frozen=True, gc=False):
 
 
 class ExtensionState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
-    """The state of the extensions. All of it is recorded, but only `delayed_since_ns` is checkpointed.
+    """The state of the extensions.
 
     Attributes:
         failing_since_ns: The monotonic time at which metrics began to fail, for the fallback.

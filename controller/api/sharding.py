@@ -41,5 +41,5 @@ class Shard(msgspec.Struct, frozen=True):
         return f"shardRange(object.metadata.namespace, '0x{start:016x}', '0x{end:016x}')"
 
     def get_lease_name(self, main_lease_name: str) -> str:
-        """Return the name of this shard's Lease, which is also the prefix of its checkpoint ConfigMaps."""
+        """Return the name of this shard's Lease."""
         return f"{main_lease_name}-shard-{self.index}"

@@ -23,14 +23,12 @@ class RequestClass(enum.StrEnum):
     CUSTOM_METRICS = "custom-metrics"
     EXTERNAL_METRICS = "external-metrics"
     REVIEW = "review"
-    HISTORY = "history"
 
 
 CONCURRENT_MAX: Final = {
     RequestClass.LIST: 16,
     RequestClass.DISCOVERY: 8,
     RequestClass.REVIEW: 2,
-    RequestClass.HISTORY: 4,
 }
 """The callers of the other classes have a `Bulkhead`."""
 

@@ -6,9 +6,7 @@ A test compares these tables with `charts/hpa-controller/files/permissions.yaml`
 import re
 from typing import Final
 
-_FORBIDDEN: Final = re.compile(
-    r'cannot (?P<verb>[a-z]+) resource "(?P<resource>[^"]*)" in API group "(?P<group>[^"]*)"'
-)
+_FORBIDDEN: Final = re.compile(r'cannot [a-z]+ resource "(?P<resource>[^"]*)" in API group "(?P<group>[^"]*)"')
 _VALUES: Final[dict[tuple[str, str], str]] = {
     ("metrics.k8s.io", "pods"): "metricsSources.resource",
     ("custom.metrics.k8s.io", "*"): "metricsSources.custom",
@@ -19,14 +17,11 @@ _VALUES: Final[dict[tuple[str, str], str]] = {
     ("apps", "statefulsets"): "scaleReads",
     ("", "replicationcontrollers"): "scaleReads",
     ("coordination.k8s.io", "leases"): "leaderElect",
-    ("", "configmaps"): "keepHistory",
+    ("", "configmaps"): "modesConfigMap",
     ("authentication.k8s.io", "tokenreviews"): "metrics.secure",
     ("authorization.k8s.io", "subjectaccessreviews"): "metrics.secure or metricsApi.enabled",
 }
 """The Helm value for each optional permission, by API group and resource."""
-
-_WATCH_VALUES: Final[dict[tuple[str, str], str]] = {("", "configmaps"): "modesConfigMap"}
-"""Overrides for the list and watch verbs."""
 
 
 def format_rbac_hint(message: str) -> str:
@@ -34,9 +29,8 @@ def format_rbac_hint(message: str) -> str:
     denial = _FORBIDDEN.search(message)
     if denial is None:
         return ""
-    verb, group, resource = denial.group("verb", "group", "resource")
-    values = _VALUES | _WATCH_VALUES if verb in ("list", "watch") else _VALUES
-    value = values.get((group, resource)) or values.get((group, "*"))
+    group, resource = denial.group("group", "resource")
+    value = _VALUES.get((group, resource)) or _VALUES.get((group, "*"))
     if "extension-apiserver-authentication" in message:
         value = "metricsApi.enabled"
     suffix = f", depending on the value {value}" if value else ""

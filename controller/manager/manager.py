@@ -11,7 +11,6 @@ import structlog
 from prometheus_client.core import Metric
 
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.checkpoint.checkpointer import Checkpointer
 from controller.forecast.forecaster import Forecaster
 from controller.informer.factory import InformerFactory
 from controller.kube.discovery import Discovery, ServerInfoReader, wait_for_server
@@ -75,7 +74,6 @@ class ControlLoop:
 
     Attributes:
         forecaster: None without `--prometheus-url`.
-        checkpointer: None without `--keep-history`.
         status_throttle: None with `--status-update-budget=0`.
     """
 
@@ -85,7 +83,6 @@ class ControlLoop:
     histories: HistoryCache
     metrics: MetricsRouter
     forecaster: Forecaster | None
-    checkpointer: Checkpointer | None
     status_throttle: StatusThrottle | None
 
 
@@ -158,8 +155,6 @@ class Manager:
         if self.control_loop.status_throttle is not None:
             deferred = self.control_loop.status_throttle.deferred_count
             yield counter("hpa_controller_status_updates_deferred", "Minor status changes not written.", deferred)
-        if self.control_loop.checkpointer is not None:
-            yield from self.control_loop.checkpointer.collect()
         yield from self.addon.collect_metrics()
         yield from self.alert_metrics.collect(syncing=is_syncing)
         if is_syncing:
@@ -200,22 +195,17 @@ class Manager:
             "caches are synced", horizontalpodautoscalers=len(self.informers.autoscalers), pods=len(self.informers.pods)
         )
         tune_gc()
-        if self.control_loop.checkpointer is not None:
-            # It drops the checkpoints of HPAs that are not cached, so it must not start earlier.
-            self._tasks.spawn(self.control_loop.checkpointer.run())
         self.control_loop.handler.start(self.informers.autoscalers)
         return self._tasks.spawn(self.control_loop.controller.run(self.options.workers))
 
     async def _shut_down(self, workers: asyncio.Task[None] | None) -> None:
-        """Drain the queue, flush checkpoints and events, and only then release the Lease that these writes need."""
+        """Drain the queue, flush the events, and only then release the Lease that these writes need."""
         _log.info("stopping")
         self.control_loop.queue.shut_down()
         if workers is not None:
-            drained, _ = await asyncio.wait([workers], timeout=DRAIN_S)
+            await asyncio.wait([workers], timeout=DRAIN_S)
             workers.cancel()
             await asyncio.wait([workers], timeout=CANCEL_S)
-            if self.control_loop.checkpointer is not None:
-                await self.control_loop.checkpointer.flush(complete=bool(drained))
         with suppress(TimeoutError):
             async with asyncio.timeout(EVENTS_DRAIN_S):
                 await self.api.event_recorder.flush()

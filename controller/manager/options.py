@@ -9,6 +9,7 @@ import os
 import socket
 import uuid
 from dataclasses import dataclass, field, fields
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -43,6 +44,13 @@ _KUBE_CONTROLLER_MANAGER_LEASE: Final = ("kube-system", "kube-controller-manager
 _SERVABLE: Final[tuple[Family, ...]] = ("custom", "external")
 _RECORD_BYTES_MIN: Final = 1024 * 1024
 
+REMOVED_FLAGS: Final = {
+    "--status-update-interval": "removed in 0.4: omit it, or set --status-update-budget (default 20 per second)",
+    "--keep-history": "removed in 0.5: omit it; as in Kubernetes, history restarts from the current replicas",
+    "--keep-history-interval": "removed in 0.5 with --keep-history: omit it",
+}
+"""The advice for each flag that an earlier release had."""
+
 
 class OptionsError(ConfigurationError):
     """A flag value or a combination of flags is invalid. The message names the flags."""
@@ -57,8 +65,8 @@ def _resolve_log_alias(name: str) -> str:
     return {"warn": "warning", "text": "console"}.get(name, name)
 
 
-def _reject_status_interval(_: str) -> None:
-    raise argparse.ArgumentTypeError("removed in 0.4: omit it, or set --status-update-budget (default 20 per second)")
+def _reject_removed(advice: str, _value: str) -> None:
+    raise argparse.ArgumentTypeError(advice)
 
 
 def _parse_verbosity(text: str) -> str:
@@ -346,21 +354,6 @@ class Options:
         "QUANTITY",
     )
 
-    keep_history: bool = _flag(
-        "--keep-history",
-        go_bool,
-        "false",
-        "checkpoint recommendations and scale events to ConfigMaps in the Lease's namespace, so that stabilization "
-        "windows and scaling policies survive restarts",
-        section="checkpoints",
-    )
-    keep_history_interval_s: float = _flag(
-        "--keep-history-interval",
-        seconds,
-        "10s",
-        "minimum interval between writes of each checkpoint ConfigMap (one per 320 HPAs)",
-    )
-
     identity: str
 
     @property
@@ -411,7 +404,9 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
             add_all(parser.add_argument_group("metrics sources"), SOURCE_FLAGS)
         if item.name == "log_format":
             _VERBOSITY.add_to(group)
-    parser.add_argument("--status-update-interval", type=_reject_status_interval, help=argparse.SUPPRESS)
+
+    for name, advice in REMOVED_FLAGS.items():
+        parser.add_argument(name, nargs="?", const="", type=partial(_reject_removed, advice), help=argparse.SUPPRESS)
 
 
 def from_arguments(args: argparse.Namespace) -> Options:
@@ -495,8 +490,6 @@ def _validate(options: Options) -> None:
     if options.metrics_secure != bool(options.metrics_cert_dir):
         missing = "--metrics-cert-dir" if options.metrics_secure else "--metrics-secure"
         raise OptionsError(f"--metrics-secure and --metrics-cert-dir must be set together: {missing} is missing")
-    if options.shadow and options.keep_history:
-        raise OptionsError("--keep-history writes ConfigMaps, but --shadow writes nothing: remove one of the flags")
     if not options.leader_elect:
         return
     # The Lease stores its duration in whole seconds, and other replicas take over after that time.

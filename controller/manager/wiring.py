@@ -9,8 +9,6 @@ from typing import Final
 from controller.algorithm.record import SyncObserver, SyncRecord
 from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Settings
-from controller.checkpoint.checkpointer import Checkpointer
-from controller.checkpoint.store import ConfigMapStore
 from controller.forecast.forecaster import Forecaster
 from controller.informer.factory import InformerFactory
 from controller.informer.owners import ReplicaSetOwners
@@ -215,7 +213,6 @@ def _build_control_loop(
     selector_index = SelectorIndex()
     annotated = options.sources.query_annotations
     forecaster = None if metrics.history is None else Forecaster(metrics.history, clock, query_annotations=annotated)
-    checkpointer = _build_checkpointer(options, api, informers, clock) if options.keep_history else None
     throttle = None
     if budget := options.status_update_budget:
         time_s = asyncio.get_running_loop().time
@@ -226,7 +223,7 @@ def _build_control_loop(
     rate_limiter = SyncPeriodRateLimiter(options.sync_period_s, lambda: len(autoscalers), epoch_s, periods.get_s)
     queue = RateLimitingQueue(rate_limiter, QUEUE_NAME, monitor.registry)
 
-    histories = HistoryCache(foreign_writers, checkpointer.restore if checkpointer else None)
+    histories = HistoryCache(foreign_writers)
     ownership = OwnershipReader(ReplicaSetOwners(informers), autoscalers)
     reader = MetricsReader(informers.pods, metrics, selector_index, query_annotations=annotated, ownership=ownership)
     gate = WriteGate(autoscalers, informers.is_fresh, api.leadership, foreign_writers)
@@ -244,16 +241,16 @@ def _build_control_loop(
             queue.has_ready_keys,
         ),
         histories=histories,
-        reporter=Reporter(monitor, observers if checkpointer is None else (checkpointer, *observers), explain),
+        reporter=Reporter(monitor, observers, explain),
     )
     controller = HorizontalController(autoscalers, queue, steps, get_settings, clock)
     handler = EnqueueHandler(controller, selector_index, monitor, get_settings, clock)
     foreign_writers.add_listener(handler.on_foreign_write)
     # The detector is the last handler, so its listeners have already seen each update that it reports.
-    for event_handler in (checkpointer, throttle, handler, api.event_recorder, foreign_writers):
+    for event_handler in (throttle, handler, api.event_recorder, foreign_writers):
         if event_handler is not None:
             informers.add_event_handler(event_handler)
-    return ControlLoop(queue, controller, handler, histories, metrics, forecaster, checkpointer, throttle)
+    return ControlLoop(queue, controller, handler, histories, metrics, forecaster, throttle)
 
 
 def _build_metrics_client(
@@ -292,19 +289,4 @@ def _build_metrics_api(
         address=options.metrics_api_address,
         cert_dir=options.metrics_api_cert_dir,
         families=options.served_families,
-    )
-
-
-def _build_checkpointer(options: Options, api: ApiClients, informers: InformerFactory, clock: Clock) -> Checkpointer:
-    prefix = options.shard.get_lease_name(options.lease_name) if options.shard else options.lease_name
-    return Checkpointer(
-        ConfigMapStore(api.client, options.lease_namespace, prefix),
-        informers.autoscalers,
-        api.leadership,
-        clock,
-        _random,
-        options.settings,
-        options.sync_period_s,
-        options.keep_history_interval_s,
-        all_listed=lambda: informers.has_synced,
     )

@@ -1,7 +1,7 @@
 """Pluggable metrics clients: the counterpart of upstream's `pkg/controller/podautoscaler/metrics`.
 
 `client` defines the `MetricsClient` protocol. `resource`, `custom` and `external` implement it for the Kubernetes
-metrics APIs; `prometheus`, `http_json` and `plugins` add other sources. `registry` builds the configured clients, and
+metrics APIs; `prometheus`, `heapster` and `plugins` add other sources. `registry` builds the configured clients, and
 `router` sends each query to them in order.
 
 The names exported here are the plug-in API.

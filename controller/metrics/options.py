@@ -17,9 +17,8 @@ Family = Literal["resource", "custom", "external"]
 FAMILIES: Final[tuple[Family, ...]] = ("resource", "custom", "external")
 API: Final = "api"
 PROMETHEUS: Final = "prometheus"
-HTTP_JSON: Final = "http-json"
 HEAPSTER: Final = "heapster"
-BUILT_IN: Final = (API, PROMETHEUS, HEAPSTER, HTTP_JSON)
+BUILT_IN: Final = (API, PROMETHEUS, HEAPSTER)
 
 
 class ServerSettings(msgspec.Struct, frozen=True):
@@ -95,7 +94,7 @@ class SourceSettings(msgspec.Struct, frozen=True):
         rules_file: The path of the prometheus-adapter rules, or empty.
         relist_s: The interval of Prometheus series discovery.
         series_age_max_s: How far back series discovery looks.
-        options: Options of http-json and plug-ins, by source name.
+        options: Options of plug-ins, by source name.
         query_annotations: Whether HPAs may supply PromQL in an annotation. It needs `prometheus`.
         query_policy: The restrictions of that PromQL.
         sample_times: Whether to query Prometheus for sample timestamps. None means only if a decision uses them.

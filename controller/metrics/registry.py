@@ -11,8 +11,7 @@ from controller.metrics.client import MetricsClient
 from controller.metrics.custom import CustomMetricsClient
 from controller.metrics.external import ExternalMetricsClient
 from controller.metrics.heapster import HeapsterMetricsClient
-from controller.metrics.http_json import HttpJsonMetricsClient
-from controller.metrics.options import API, FAMILIES, HEAPSTER, HTTP_JSON, PROMETHEUS, Family, SourceSettings
+from controller.metrics.options import API, FAMILIES, HEAPSTER, PROMETHEUS, Family, SourceSettings
 from controller.metrics.plugins import load_plugin
 from controller.metrics.prometheus.annotated import AnnotationMetricsClient, PodLister
 from controller.metrics.prometheus.catalog import Catalog
@@ -52,7 +51,7 @@ def build_metrics_router(settings: SourceSettings, deps: Dependencies) -> Metric
     """Build the configured clients and their router.
 
     Raises:
-        ConfigurationError: The Prometheus rules, the http-json options or a plug-in are invalid.
+        ConfigurationError: The Prometheus rules or a plug-in are invalid.
     """
     time_s = asyncio.get_running_loop().time
     period_s = deps.period_s
@@ -83,13 +82,10 @@ def build_metrics_router(settings: SourceSettings, deps: Dependencies) -> Metric
         )
         history = LoadHistory(runner.server, by_rules.render_rule if by_rules else None, settings.query_policy)
     for name in {name for family in FAMILIES for name in settings.chain(family)} - {API, PROMETHEUS}:
-        options = settings.options.get(name, {})
         if name == HEAPSTER:
             shared[name] = HeapsterMetricsClient(deps.client, deps.pods, deps.clock)
-        elif name == HTTP_JSON:
-            shared[name] = HttpJsonMetricsClient(options, time_s, ttl_s)
         else:
-            shared[name] = load_plugin(name, options)
+            shared[name] = load_plugin(name, settings.options.get(name, {}))
     chains: dict[Family, Chain] = {
         family: [(name, api[family] if name == API else shared[name]) for name in settings.chain(family)]
         for family in FAMILIES

@@ -184,7 +184,6 @@ class HorizontalController:
             result=result,
             concluded=concluded_at,
             blocked=steps.gate.block_reason(sync),
-            restored=inputs.history.is_restored,
             settings=sync.autoscaler.settings,
         )
         steps.reporter.report_decision(sync, inputs, record)

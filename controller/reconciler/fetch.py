@@ -134,7 +134,7 @@ class Fetcher:
             # The first sync of a term bypasses the cache, which may not have the previous leader's last write yet.
             is_first = self._histories.get(sync.key, sync.term) is None
             reading = await self._scales.read(hpa.namespace, hpa.spec.target, live=is_first)
-        history = await self._histories.load(sync, reading.scale)
+        history = self._histories.load(sync)
         scale_read_ns = self._clock.now().monotonic_ns
         observation, durations_s = await self._metrics.observe(sync.autoscaler, hpa, reading.scale)
         if self._get_forecast is not None and hpa.spec.extensions.predictive:

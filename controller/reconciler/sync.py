@@ -23,12 +23,10 @@ class LoadedHistory(msgspec.Struct, frozen=True, gc=False):
     Attributes:
         value: The recommendations and scale events.
         foreign_rescales: The rescales by other controllers that were added to `value` for this sync.
-        is_restored: Whether `value` comes from a checkpoint.
     """
 
     value: History
     foreign_rescales: tuple[Rescale, ...]
-    is_restored: bool
 
 
 class Inputs(msgspec.Struct, frozen=True, gc=False):

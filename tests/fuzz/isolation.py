@@ -54,7 +54,6 @@ _FLAGS: Final = (
     "--horizontal-pod-autoscaler-downscale-stabilization=0s",
     "--allow-query-annotations",
     "--leader-elect",
-    "--keep-history",
 )
 
 Recipe = Sequence[tuple[Attack, float]]

@@ -51,7 +51,6 @@ class FakeLeadership:
 
     def __init__(self) -> None:
         self.term = 1
-        self.lease_epoch = None
         self.leading = True
         self.checks = 0
 

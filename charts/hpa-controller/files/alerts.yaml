@@ -89,15 +89,6 @@ groups:
           description: >-
             The API server rejects {{ $labels.verb }} requests for {{ $labels.traffic }} with 403. The controller log
             names the permission and the chart value that grants it.
-      - alert: HPAControllerHistoryNotSaved
-        expr: sum(increase(hpa_controller_history_saves_total{result="error"}[5m])) > 0
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: hpa-controller cannot save checkpoints
-          description: >-
-            {{ $value | printf "%.0f" }} saves failed in the last 5 minutes. Scaling continues, but a restart would lose
-            recent scaling history.
       - alert: HPAControllerWatchLost
         expr: min by (resource) (max by (instance, resource) (hpa_controller_watch_alive{resource=~"(horizontalpodautoscalers|pods)( in .*)?"})) == 0
         for: 5m

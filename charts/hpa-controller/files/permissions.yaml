@@ -145,16 +145,3 @@ own:
     resources: [configmaps]
     verbs: [list, watch]
     named: modes
-  - when: [keepsHistory]
-    value: keepHistory
-    why: Create checkpoint ConfigMaps.
-    apiGroups: [""]
-    resources: [configmaps]
-    verbs: [create]
-  - when: [keepsHistory]
-    value: keepHistory
-    why: Load and save checkpoints.
-    apiGroups: [""]
-    resources: [configmaps]
-    verbs: [get, patch]
-    named: histories

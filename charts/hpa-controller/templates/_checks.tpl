@@ -1,5 +1,6 @@
 {{/* Reject combinations of values that the schema cannot check. */}}
 {{- define "hpa-controller.checks" -}}
+{{- include "hpa-controller.checks.removed" . -}}
 {{- include "hpa-controller.checks.names" . -}}
 {{- include "hpa-controller.checks.election" . -}}
 {{- include "hpa-controller.checks.identity" . -}}
@@ -98,7 +99,7 @@
 {{- end -}}
 {{- range $source, $options := .Values.metricsSourceOptions -}}
 {{- if and $options (not (has $source (without $sources "api" "prometheus" "heapster"))) -}}
-{{- fail (printf "metricsSourceOptions.%s is unused: options apply only to http-json and plug-ins listed in metricsSources. List the source there or remove its options." $source) -}}
+{{- fail (printf "metricsSourceOptions.%s is unused: options apply only to plug-ins listed in metricsSources. List the source there or remove its options." $source) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -130,19 +131,17 @@
 {{- end -}}
 {{- /* Accept every known alert, so that the same list works with and without shadow mode. */ -}}
 {{- $names := list -}}
+{{- $removed := (include "hpa-controller.removed" . | fromYaml).alerts -}}
 {{- range (first (.Files.Get "files/alerts.yaml" | fromYaml).groups).rules -}}{{- $names = append $names .alert -}}{{- end -}}
 {{- range .Values.prometheus.prometheusRules.disabled -}}
-{{- if not (has . $names) -}}
+{{- if not (or (has . $names) (has . $removed)) -}}
 {{- fail (printf "unknown alert %q in prometheus.prometheusRules.disabled. Valid names: %s." . (join ", " $names)) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
 
 {{- define "hpa-controller.checks.arguments" -}}
-{{- if not (kindIs "invalid" .Values.statusUpdateInterval) -}}
-{{- fail "statusUpdateInterval was removed in 0.4. Remove it, or set statusUpdateBudget, which is 20 per second by default." -}}
-{{- end -}}
-{{- $reserved := dict "feature-gates" "featureGates" "prometheus-nan-as-zero" "prometheus.nanAsZero" "shadow" "shadow" "shard" "shards" "total-shards" "shards" "leader-elect" "leaderElect" "leader-elect-resource-name" "leaderElectResourceName" "leader-elect-resource-namespace" "leaderElectResourceNamespace" "scale-reads" "scaleReads" "modes-configmap" "modesConfigMap" "keep-history" "keepHistory" "keep-history-interval" "keepHistoryInterval" "namespaces" "namespaces" "metrics-source" "metricsSources" "prometheus-url" "prometheus.url" "allow-query-annotations" "prometheus.queryAnnotations" "query-namespace-label" "prometheus.queryNamespaceLabel" "query-matcher" "prometheus.queryMatchers" "prometheus-rules" "rules" "metrics-bind-address" "metrics.port" "health-probe-bind-address" "health.port" "metrics-secure" "metrics.secure" "metrics-cert-dir" "metrics.tlsSecretName" "metrics-api-bind-address" "metricsApi.port" "metrics-api-cert-dir" "metricsApi.tls" "metrics-api-groups" "metricsApi.custom or metricsApi.external" "status-update-interval" "statusUpdateBudget" "log-level" "logLevel" "log-format" "logFormat" -}}
+{{- $reserved := dict "feature-gates" "featureGates" "prometheus-nan-as-zero" "prometheus.nanAsZero" "shadow" "shadow" "shard" "shards" "total-shards" "shards" "leader-elect" "leaderElect" "leader-elect-resource-name" "leaderElectResourceName" "leader-elect-resource-namespace" "leaderElectResourceNamespace" "scale-reads" "scaleReads" "modes-configmap" "modesConfigMap" "namespaces" "namespaces" "metrics-source" "metricsSources" "prometheus-url" "prometheus.url" "allow-query-annotations" "prometheus.queryAnnotations" "query-namespace-label" "prometheus.queryNamespaceLabel" "query-matcher" "prometheus.queryMatchers" "prometheus-rules" "rules" "metrics-bind-address" "metrics.port" "health-probe-bind-address" "health.port" "metrics-secure" "metrics.secure" "metrics-cert-dir" "metrics.tlsSecretName" "metrics-api-bind-address" "metricsApi.port" "metrics-api-cert-dir" "metricsApi.tls" "metrics-api-groups" "metricsApi.custom or metricsApi.external" "log-level" "logLevel" "log-format" "logFormat" -}}
 {{- range $value, $flag := include "hpa-controller.plainFlags" . | fromYaml -}}{{- $_ := set $reserved $flag $value -}}{{- end -}}
 {{- if .Values.prometheus.auth.existingSecret -}}
 {{- range list "token-file" "username" "password-file" -}}{{- $_ := set $reserved (print "prometheus-" .) "prometheus.auth" -}}{{- end -}}

@@ -12,6 +12,8 @@ Afterwards there are no nulls, and all values in "hpa-controller.fallbacks" exis
 {{- end -}}
 {{- $_ := set $.Values.prometheus "rules" . -}}
 {{- end -}}
+{{- /* `--reuse-values` keeps the options of the removed http-json source. */ -}}
+{{- with .Values.metricsSourceOptions -}}{{- $_ := unset . "http-json" -}}{{- end -}}
 {{- include "hpa-controller.defaultSources" .Values -}}
 {{- end -}}
 

@@ -45,18 +45,11 @@ leaderElectRetryPeriod: leader-elect-retry-period
 {{- if not .Values.leaderElect }}
 - "--leader-elect=false"
 {{- end }}
-{{- /* Checkpoint ConfigMaps are named after the Lease, even without leader election. */}}
 - {{ printf "--leader-elect-resource-name=%s" (include "hpa-controller.leaseName" .) | quote }}
 {{- end }}
 - {{ printf "--leader-elect-resource-namespace=%s" (include "hpa-controller.leaseNamespace" .) | quote }}
 {{- with include "hpa-controller.modesConfigMap" . }}
 - {{ printf "--modes-configmap=%s" . | quote }}
-{{- end }}
-{{- if and .Values.keepHistory (not .Values.shadow) }}
-- "--keep-history"
-{{- with .Values.keepHistoryInterval }}
-- {{ printf "--keep-history-interval=%s" . | quote }}
-{{- end }}
 {{- end }}
 {{- with .Values.namespaces }}
 - {{ printf "--namespaces=%s" (join "," .) | quote }}

@@ -12,10 +12,9 @@ heapster: {{ has "heapster" (concat (get $sources "resource" | default list) (ge
 metricsSecure: {{ not (empty .Values.metrics.secure) }}
 metricsApi: {{ not (empty .Values.metricsApi.enabled) }}
 modes: {{ not (empty (include "hpa-controller.modesConfigMap" .)) }}
-keepsHistory: {{ all .Values.keepHistory (not .Values.shadow) }}
 {{- end -}}
 
-{{/* The resourceNames of a rule, as JSON. There are at most 32 checkpoint ConfigMaps per shard. */}}
+{{/* The resourceNames of a rule, as JSON. */}}
 {{- define "hpa-controller.resourceNames" -}}
 {{- $root := index . 0 -}}
 {{- $lease := include "hpa-controller.leaseName" $root -}}
@@ -25,10 +24,6 @@ keepsHistory: {{ all .Values.keepHistory (not .Values.shadow) }}
 {{- range $shards -}}{{- $names = append $names .lease | uniq -}}{{- end -}}
 {{- else if eq (index . 1) "heapster" -}}{{- $names = list "http:heapster:" -}}
 {{- else if eq (index . 1) "modes" -}}{{- $names = list (include "hpa-controller.modesConfigMap" $root) -}}
-{{- else -}}
-{{- range $shard := $shards -}}
-{{- range until 32 -}}{{- $names = append $names (printf "%s-history-%d" $shard.lease .) -}}{{- end -}}
-{{- end -}}
 {{- end -}}
 {{- toJson $names -}}
 {{- end -}}

@@ -8,8 +8,7 @@ time spent suspended.
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, Final
-from zlib import crc32
+from typing import Any
 
 import msgspec
 import structlog
@@ -83,7 +82,6 @@ class LeaseLock:
 
     def __init__(self, settings: LeaseSettings) -> None:
         self.is_missing = False
-        self.uid = ""
         self._settings = settings
         self._metadata: _Metadata | None = None
 
@@ -106,12 +104,10 @@ class LeaseLock:
             )
         except NotFound:
             self.is_missing = True
-            self.uid = ""
             return None
         self.is_missing = False
         lease = decode_response(body, _Lease, "the Lease")
         self._metadata = lease.metadata
-        self.uid = lease.metadata.uid
         return lease.spec or LeaseSpec()
 
     async def write(self, client: RestClient, spec: LeaseSpec) -> None:
@@ -145,7 +141,6 @@ class LeaseLock:
             )
         self.is_missing = False
         self._metadata = decode_response(response, _Lease, "the Lease").metadata
-        self.uid = self._metadata.uid
 
     async def _call(self, client: RestClient, operation: Operation) -> bytes:
         # As in kube-controller-manager, the timeout leaves time for a second attempt if a renewal hangs.
@@ -157,9 +152,6 @@ def format_micro_time(wall_ns: int) -> str:
     return f"{format_rfc3339(wall_ns)[:-1]}.{wall_ns % NANOSECONDS // 1000:06}Z"
 
 
-TRANSITIONS_BITS: Final = 31
-"""The width of `leaseTransitions`, a non-negative int32, within a lease epoch."""
-
 _log = structlog.get_logger(__name__)
 
 
@@ -167,7 +159,6 @@ class AlwaysLeading:
     """The `Leadership` for `--leader-elect=false`."""
 
     term = 1
-    lease_epoch = None
 
     def check(self) -> None:
         """Allow every write."""
@@ -207,14 +198,6 @@ class LeaderElector:
         # A concurrent renewal could conflict with a release or undo it.
         self._mutex = asyncio.Lock()
         self.is_released = False
-
-    @property
-    def lease_epoch(self) -> int | None:
-        """The lease epoch, or None if this replica is not the leader."""
-        if not self.leading or self._observed is None:
-            return None
-        # leaseTransitions restarts at 0 when the Lease is recreated, so the high bits identify the Lease's uid.
-        return (crc32(self._lock.uid.encode()) >> 1 << TRANSITIONS_BITS) + (self._observed.lease_transitions or 0)
 
     def check(self) -> None:
         """Raise NotLeading unless the Lease was renewed within the renew deadline."""

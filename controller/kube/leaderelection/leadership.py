@@ -14,11 +14,3 @@ class Leadership(Protocol):
     def check(self) -> None:
         """Raise NotLeading unless a write may be sent now."""
         ...
-
-    @property
-    def lease_epoch(self) -> int | None:
-        """The lease epoch: the previous leader's epoch plus one, unless the Lease was recreated.
-
-        None if this replica is not the leader or leader election is disabled.
-        """
-        ...

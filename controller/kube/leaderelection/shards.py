@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from controller.api.sharding import Shard
 from controller.kube.errors import Conflict
-from controller.kube.leaderelection.elector import TRANSITIONS_BITS, LeaderElector, LeaseSettings
+from controller.kube.leaderelection.elector import LeaderElector, LeaseSettings
 from controller.kube.rest.client import RestClient
 from controller.kube.retry import Random
 from controller.util.clock import Clock
@@ -47,13 +47,6 @@ class ShardElector:
     def leading(self) -> bool:
         """Whether this replica held both Leases at the last attempt."""
         return self._own.leading and self._main.leading
-
-    @property
-    def lease_epoch(self) -> int | None:
-        """The shard's lease epoch. Resharding skips an epoch, which marks older checkpoints as incomplete."""
-        own = self._own.lease_epoch
-        main = self._main.lease_epoch
-        return None if own is None or main is None else own + main % (1 << TRANSITIONS_BITS)
 
     @property
     def holder(self) -> str:

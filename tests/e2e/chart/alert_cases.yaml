@@ -255,8 +255,6 @@ tests:
     input_series:
       - series: hpa_controller_client_requests_total{traffic="scale",verb="PUT",code="403",pod="a"}
         values: 0x20 1 2x60
-      - series: hpa_controller_history_saves_total{result="error",pod="a"}
-        values: 0x20 1 2x60
     alert_rule_test:
       - &healed
         alertname: HPAControllerForbidden
@@ -265,31 +263,6 @@ tests:
       - {<<: *healed, eval_time: 19m}
       - {<<: *healed, eval_time: 20m}
       - {<<: *healed, eval_time: 21m}
-      - &saved
-        alertname: HPAControllerHistoryNotSaved
-        eval_time: 12m
-        exp_alerts: []
-      - {<<: *saved, eval_time: 19m}
-      - {<<: *saved, eval_time: 20m}
-      - {<<: *saved, eval_time: 21m}
-
-  - name: checkpoint errors fire but conflicts do not
-    interval: 1m
-    input_series:
-      - series: hpa_controller_history_saves_total{result="saved",pod="a"}
-        values: 0+6x40
-      - series: hpa_controller_history_saves_total{result="conflict",pod="a"}
-        values: 0+1x40
-      - series: hpa_controller_history_saves_total{result="error",pod="a"}
-        values: 0x9 0+1x31
-    alert_rule_test:
-      - alertname: HPAControllerHistoryNotSaved
-        eval_time: 19m
-        exp_alerts: []
-      - alertname: HPAControllerHistoryNotSaved
-        eval_time: 30m
-        exp_alerts:
-          - exp_labels: {severity: warning}
 
   - name: lost pod watch fires but lost scale watch does not
     interval: 1m

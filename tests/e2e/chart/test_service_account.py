@@ -50,7 +50,7 @@ RULES = [
     (section, index)
     for section, rules in PERMISSIONS.items()
     for index, rule in enumerate(rules)
-    if not {"metricsSecure", "metricsApi", "ownerCacheOnly", "heapster", "keepsHistory"} & set(rule["when"])
+    if not {"metricsSecure", "metricsApi", "ownerCacheOnly", "heapster"} & set(rule["when"])
 ]
 
 
@@ -196,7 +196,7 @@ async def check_denial(
         assert rule["value"] in text
 
 
-async def test_namespaced_release_supports_modes_and_checkpoints(
+async def test_namespaced_release_supports_modes(
     control_plane: ControlPlane, metrics_server: MetricsServer, helm: Helm, namespace: str
 ) -> None:
     admin = control_plane.admin
@@ -204,8 +204,6 @@ async def test_namespaced_release_supports_modes_and_checkpoints(
     values = {
         "namespaces": [namespace],
         "modesConfigMap": f"{RELEASE}-modes",
-        "keepHistory": True,
-        "keepHistoryInterval": "1s",
     }
     async with install_release(control_plane, helm, values) as release:
         kinds = {name.partition("/")[0] for name in await list_release_objects(admin, RELEASE, release.namespace)}
@@ -239,17 +237,6 @@ async def test_namespaced_release_supports_modes_and_checkpoints(
                 return await replicas() == 4
 
             await wait_until(is_scaled, "the target to be scaled")
-
-            async def is_checkpointed() -> bool:
-                # Includes the requests of both processes, because either can create the ConfigMap.
-                saves = [
-                    request
-                    for request in first.requests()
-                    if request.targets("configmaps", name=f"{RELEASE}-history-0")
-                ]
-                return {request.verb for request in saves if request.code != 403} >= {"get", "create", "patch"}
-
-            await wait_until(is_checkpointed, "a checkpoint to be saved")
             assert not [request for request in controller.requests() if request.code == 403]
 
 

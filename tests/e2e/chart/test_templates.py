@@ -213,16 +213,16 @@ async def test_common_labels_apply_everywhere_but_cannot_break_selectors(helm: H
 
 
 async def test_namespaced_release_has_its_own_lease_and_no_cluster_role(helm: Helm) -> None:
-    manifests = await helm.template({"namespaces": ["2048"], "keepHistory": True}, release="team")
+    manifests = await helm.template({"namespaces": ["2048"]}, release="team")
     assert "--leader-elect-resource-name=team-hpa-controller" in check_flags(manifests)
     roles = {item["metadata"].get("namespace"): item["rules"] for item in manifests if item["kind"].endswith("Role")}
     assert set(roles) == {"2048", "default"}
     names = {name for rule in roles["default"] for name in rule.get("resourceNames", ())}
-    assert {"team-hpa-controller", "team-hpa-controller-history-0"} <= names
+    assert "team-hpa-controller" in names
 
 
 async def test_pods_do_not_overlap_without_leader_election(helm: Helm) -> None:
-    manifests = await helm.template(MINIMAL | {"keepHistory": True, "leaderElectResourceName": "custom"})
+    manifests = await helm.template(MINIMAL | {"leaderElectResourceName": "custom"})
     assert find(manifests, "Deployment")["spec"]["strategy"]["type"] == "Recreate"
     assert "--leader-elect-resource-name=custom" in check_flags(manifests)
 
@@ -278,7 +278,6 @@ INVALID_SETTINGS = {
     "replicas=2": "replicas",
     "replicaCount=two": "replicaCount",
     "emulatedVersion=1.28": "emulatedVersion",
-    "statusUpdateInterval=2m": "statusUpdateBudget",
     "kubeApiQps=fast": "kubeApiQps",
     "horizontalPodAutoscalerSyncPeriod=15": "horizontalPodAutoscalerSyncPeriod",
     "featureGates.Unknown=true": "featureGates",
@@ -324,9 +323,7 @@ async def test_invalid_values_are_rejected(helm: Helm, setting: str) -> None:
 
 
 async def test_each_shard_gets_a_deployment_a_budget_and_permissions(helm: Helm) -> None:
-    manifests = await helm.template(
-        {"shards": 3, "keepHistory": True, "statusUpdateBudget": 120, "minSyncPeriod": "1s"}
-    )
+    manifests = await helm.template({"shards": 3, "statusUpdateBudget": 120, "minSyncPeriod": "1s"})
     deployments, budgets = (
         [item for item in manifests if item["kind"] == kind] for kind in ("Deployment", "PodDisruptionBudget")
     )
@@ -336,7 +333,7 @@ async def test_each_shard_gets_a_deployment_a_budget_and_permissions(helm: Helm)
         options, selector = parse_options([deployment]), deployment["spec"]["selector"]
         assert (options.shard, options.status_update_budget, options.min_sync_period_s) == (Shard(index, 3), 120, 1)
         lease = Shard(index, 3).get_lease_name(options.lease_name)
-        assert {options.lease_name, lease, f"{lease}-history-31"} <= allowed
+        assert {options.lease_name, lease} <= allowed
         assert budget["spec"]["selector"] == selector
         selected = [
             item

@@ -12,7 +12,7 @@ from tests.integration.lab.scenarios import build_scenario, external_metric
 from tests.support.certificates import ServingCertificate, get_common_name, make_certificate
 from tests.support.fake_prometheus import FakePrometheus, sample
 from tests.support.lab.clock import run_in_virtual_time
-from tests.support.raw_server import Received, http_response, serving
+from tests.support.raw_server import Received, serving
 from tests.support.tls_server import serving_tls
 
 RULES = "externalRules: [{seriesQuery: depth, resources: {namespaced: false}, metricsQuery: depth}]"
@@ -32,22 +32,13 @@ class MetricsBackend:
         self.secret = base64.b64decode(secret).decode().removeprefix("hpa:") if scheme == "Basic" else secret
         certificate = writer.get_extra_info("peercert")
         self.common_name = get_common_name(certificate) if certificate else ""
-        if request.target.startswith("/json"):
-            writer.write(http_response(f'{{"value": {self.value}}}'.encode(), "Connection: close"))
-        else:
-            self._prometheus.default = [sample(str(self.value))]
-            await self._prometheus.handle(request, writer)
+        self._prometheus.default = [sample(str(self.value))]
+        await self._prometheus.handle(request, writer)
         await writer.drain()
         writer.close()
 
 
 def build_flags(directory: Path, url: str, kind: str) -> list[str]:
-    if kind == "http-json":
-        options = (f"url={url}/json", "value=$.value", f"token-file={directory}/secret", f"ca-file={directory}/ca.crt")
-        return [
-            "--metrics-source=external=http-json",
-            *(f"--metrics-source-option=http-json.{item}" for item in options),
-        ]
     (directory / "rules.yaml").write_text(RULES)
     return [
         "--metrics-source=external=prometheus",
@@ -61,15 +52,14 @@ def build_flags(directory: Path, url: str, kind: str) -> list[str]:
     ]
 
 
-@pytest.mark.parametrize("kind", ["token", "password", "http-json"])
+@pytest.mark.parametrize("kind", ["token", "password"])
 def test_queries_use_rotated_files(tmp_path: Path, kind: str) -> None:
     def issue_server_certificate(name: str) -> ServingCertificate:
         (tmp_path / name).mkdir()
         return make_certificate(tmp_path / name, name)
 
-    uses_client_certificate = kind != "http-json"
     first, second = issue_server_certificate("server-1"), issue_server_certificate("server-2")
-    tls = serving_tls(first, make_certificate(tmp_path, "client-1") if uses_client_certificate else None)
+    tls = serving_tls(first, make_certificate(tmp_path, "client-1"))
     shutil.copy(first.authority, tmp_path / "ca.crt")
     secret, backend = tmp_path / "secret", MetricsBackend()
     secret.write_text("initial")
@@ -90,9 +80,8 @@ def test_queries_use_rotated_files(tmp_path: Path, kind: str) -> None:
             secret.write_text("rotated-secret")
             await expect_rescale(6)
 
-            if uses_client_certificate:
-                tls.load_verify_locations(make_certificate(tmp_path, "client-2").certificate)
-                await harness.wait_until(lambda: backend.common_name == "client-2")
+            tls.load_verify_locations(make_certificate(tmp_path, "client-2").certificate)
+            await harness.wait_until(lambda: backend.common_name == "client-2")
 
             tls.load_cert_chain(second.certificate, second.key)
             await harness.wait_until(lambda: "certificate" in harness.scaling_active("queue").message)

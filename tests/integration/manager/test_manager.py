@@ -267,42 +267,6 @@ async def test_resumes_after_api_server_restart(lab: LabServer, tmp_path: Path) 
         await controller.shut_down()
 
 
-async def test_keep_history_survives_restart(lab: LabServer, tmp_path: Path) -> None:
-    config = load_config(lab, tmp_path)
-    async with run_manager(config, "--keep-history") as first:
-        await wait_until(lambda: replicas(lab) == 4)
-        await first.shut_down()
-    saved = first.syncs[-1].result.history.recommendations or ()
-    async with run_manager(config, "--keep-history") as second:
-        await wait_until(lambda: second.syncs)
-        restored = second.syncs[0].history.recommendations or ()
-        assert [entry.replicas for entry in restored] == [2, 4]
-        # The checkpoint keeps only the latest of equal recommendations, and rounds its times.
-        assert abs(restored[0].at_ns - saved[0].at_ns) <= 2_000_000
-        assert abs(restored[1].at_ns - saved[-1].at_ns) <= 2_000_000
-        await second.shut_down()
-    async with run_manager(config) as third:
-        await wait_until(lambda: third.syncs)
-        assert third.syncs[0].history.recommendations is None
-        await third.shut_down()
-
-
-async def test_keep_history_survives_failover(lab: LabServer, tmp_path: Path) -> None:
-    config = load_config(lab, tmp_path)
-    async with run_manager(config, "--keep-history") as first, run_manager(config, "--keep-history") as second:
-        await wait_until(lambda: first.syncs or second.syncs)
-        leader, standby = (first, second) if first.syncs else (second, first)
-        await wait_until(lambda: replicas(lab) == 4)
-        await leader.shut_down()
-        saved = leader.syncs[-1].result.history.recommendations or ()
-        await wait_until(lambda: standby.syncs)
-        sync = standby.syncs[0]
-        assert sync.restored
-        assert [entry.replicas for entry in sync.history.recommendations or ()] == [2, 4]
-        assert abs((sync.history.recommendations or ())[-1].at_ns - saved[-1].at_ns) <= 2_000_000
-        await standby.shut_down()
-
-
 WITHOUT_TOOLS = """
 import argparse, asyncio, sys
 sys.modules["controller.tools"] = sys.modules["controller.cli"] = None  # Importing them now fails.

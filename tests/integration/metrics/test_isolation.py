@@ -31,7 +31,6 @@ QUERIES: dict[str, Callable[[str], MetricQuery]] = {
     "resource": lambda name: ResourceQuery(name, parse("app=web")),
     "custom": pods_query,
     "external": external_query,
-    "http-json": external_query,
     "prometheus": lambda name: ExternalQuery("default", MetricIdentifier(name), promql=name),
     "prometheus-rules": external_query,
 }
@@ -61,7 +60,7 @@ async def open_router(
             writer.write(http_response(msgspec.json.encode(SERIES if "match" in request.target else EMPTY)))
 
     (directory / "rules.yaml").write_text(RULES)
-    external = {"http-json": "http-json", "prometheus-rules": "prometheus"}.get(source)
+    external = {"prometheus-rules": "prometheus"}.get(source)
     async with serving(handle) as server, AsyncExitStack() as stack:
         # asyncio leaks connections that it is still accepting when the server closes.
         stack.push_async_callback(asyncio.sleep, 1)
@@ -70,7 +69,6 @@ async def open_router(
             {"external": (external,)} if external else {},
             ServerSettings(server.url),
             rules_file=str(directory / "rules.yaml"),
-            options={"http-json": {"url": server.url + "/{metric}", "value": "$.value"}},
             query_annotations=True,
         )
         router = build_metrics_router(settings, build_dependencies(client))

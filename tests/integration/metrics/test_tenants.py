@@ -82,7 +82,6 @@ async def open_router(
             ServerSettings(fake.url, timeout_s=600),
             str(directory / "rules.yaml"),
             relist_s=0.01,
-            options={"http-json": {"url": api.url + "/namespaces/{namespace}/{kind}/{name}/{metric}", "value": "$.a"}},
             query_annotations=True,
             sample_times=True,
         )
@@ -93,7 +92,7 @@ async def open_router(
             await router.close()
 
 
-@pytest.mark.parametrize("source", ["prometheus", "api", "http-json"])
+@pytest.mark.parametrize("source", ["prometheus", "api"])
 @settings(max_examples=15, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.lists(queries, min_size=10, max_size=20))
 @example([LOWERCASE, external_query("../victim/rps")])

@@ -15,7 +15,6 @@ if TYPE_CHECKING:
 
 READS = {"get", "list", "watch"}
 USER_AGENT = re.compile(r"hpa-controller/\d+\.\d+\.\d+ \(linux/\w+\)")
-HISTORY = re.compile(r"[a-z0-9-]+-history-\d+")
 # The writes allowed by the built-in controller's ClusterRole, plus Leases. Scale updates are handled separately.
 WRITES = {
     ("update", "horizontalpodautoscalers/status"),
@@ -23,9 +22,6 @@ WRITES = {
     ("patch", "events"),
     ("create", "leases"),
     ("update", "leases"),
-    # --keep-history
-    ("create", "configmaps"),
-    ("patch", "configmaps"),
     # Authentication and authorization of /metrics clients.
     ("create", "tokenreviews"),
     ("create", "subjectaccessreviews"),
@@ -121,14 +117,6 @@ def check_rules(requests: Iterable[AuditedRequest]) -> None:
             raise ForbiddenRequestError(f"{problem}: {request}")
 
 
-def _history_problem(request: AuditedRequest, metadata: Mapping[str, Any]) -> str | None:
-    if HISTORY.fullmatch(request.name or metadata.get("name", "")) is None:
-        return "unexpected write"
-    if request.verb == "patch" and request.request_object and not metadata.get("resourceVersion"):
-        return "write without a resourceVersion"
-    return None
-
-
 def _problem(request: AuditedRequest) -> str | None:
     if USER_AGENT.fullmatch(request.user_agent) is None:
         return "unexpected User-Agent"
@@ -140,8 +128,6 @@ def _problem(request: AuditedRequest) -> str | None:
         return "unexpected write"
     # The audit log has no body for undecodable or unauthorized requests.
     metadata = request.request_object.get("metadata", {})
-    if request.resource == "configmaps":
-        return _history_problem(request, metadata)
     if request.verb != "update" or not request.request_object:
         return None
     if not metadata.get("resourceVersion"):

@@ -25,7 +25,6 @@ _SLOW_FILES = (
     "chart/test_adapter_migration.py",
     "test_foreign_writers.py",
     "test_restarts.py",
-    "test_checkpoints.py",
     "test_observability.py",
     "prometheus/test_*.py",
     "reference/test_*.py",

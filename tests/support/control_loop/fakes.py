@@ -42,7 +42,6 @@ class FakeLeadership:
 
     def __init__(self) -> None:
         self.term = 1
-        self.lease_epoch: int | None = 1
         self.leading = True
 
     def check(self) -> None:

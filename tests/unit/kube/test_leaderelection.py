@@ -256,63 +256,16 @@ async def test_release_by_standby_keeps_holder(monkeypatch: pytest.MonkeyPatch) 
         assert server.stored["spec"]["holderIdentity"] == "a"
 
 
-async def test_epoch_increases_per_holder_but_not_per_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, epochs = LeaseServer(monkeypatch), list[int]()
-    for name in "abc":
-        lease = build_elector(name)
-        async with running(lease.run(server.client)):
-            await wait_until_leading(lease)
-            epoch = lease.lease_epoch
-            assert epoch is not None
-            epochs.append(epoch)
-            await asyncio.sleep(30)
-            assert lease.lease_epoch == epoch
-        await lease.release(server.client)
-        assert lease.lease_epoch is None
-    assert epochs == [epochs[0], epochs[0] + 1, epochs[0] + 2]
-
-
-async def test_new_lease_has_zero_transitions(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
-    async with running(lease.run(server.client)):
-        await wait_until_leading(lease)
-        await asyncio.sleep(30)
-        assert server.stored is not None
-        assert server.stored["spec"]["leaseTransitions"] == 0
-
-
-async def test_epochs_of_recreated_lease_are_unrelated_to_old_epochs(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_transitions_increase_per_holder_but_not_per_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
     server = LeaseServer(monkeypatch)
-    deleted, recreated = await elect_twice(server), await elect_twice(server)
-    assert not set(recreated) & {following for epoch in deleted for following in (epoch, epoch + 1)}
-
-
-async def test_former_holder_gets_new_epoch_when_recreating_lease(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
-    async with running(lease.run(server.client)):
-        await wait_until_leading(lease)
-        before = lease.lease_epoch
-        server.set_holder("b")
-        await asyncio.sleep(5)
-        assert not can_write(lease)
-        server.stored = None
-        await wait_until_leading(lease)
-        assert lease.lease_epoch not in (None, before)
-
-
-async def elect_twice(server: LeaseServer) -> list[int]:
-    """Delete the Lease and return the epochs of two successive leaders."""
-    server.stored = None
-    epochs = list[int]()
-    for name in "ab":
+    for transitions, name in enumerate("abc"):
         lease = build_elector(name)
         async with running(lease.run(server.client)):
             await wait_until_leading(lease)
-            assert lease.lease_epoch is not None
-            epochs.append(lease.lease_epoch)
+            await asyncio.sleep(30)
         await lease.release(server.client)
-    assert epochs[1] == epochs[0] + 1
-    return epochs
+        assert server.stored is not None
+        assert server.stored["spec"]["leaseTransitions"] == transitions
 
 
 async def test_standby_honors_duration_of_holder(monkeypatch: pytest.MonkeyPatch) -> None:

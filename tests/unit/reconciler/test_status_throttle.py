@@ -13,7 +13,6 @@ from controller.api.observed import ReadFailure
 from controller.api.quantity import from_milli
 from controller.api.spec import DEFAULT_METRICS, MetricSpec
 from controller.api.status import MetricStatus, Status
-from controller.manager.options import parse_options
 from controller.reconciler.modes import Modes
 from controller.reconciler.status_throttle import StatusThrottle, estimate_deferral_s, is_minor_change
 from tests.support.control_loop.fixture import PERIOD_S, ControllerFixture
@@ -120,12 +119,6 @@ async def test_another_installation_that_defers_its_writes_does_not_count_as_gon
     assert fixture.foreign_writers.yielded == {KEY: "another hpa-controller"}
     await asyncio.sleep(4 * PERIOD_S)
     assert await sync_at(fixture, 100)
-
-
-def test_removed_flag_names_its_replacement(capsys: pytest.CaptureFixture[str]) -> None:
-    with pytest.raises(SystemExit):
-        parse_options("--status-update-interval=2m")
-    assert "--status-update-budget" in capsys.readouterr().err.splitlines()[-1]
 
 
 async def test_foreign_writers_are_detected_while_writes_are_deferred() -> None:

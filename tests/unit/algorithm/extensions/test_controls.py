@@ -1,21 +1,16 @@
 """Pause, fallback, schedule and the outage safeguard, with their precedence and reporting."""
 
-import zlib
-
-import msgspec
 import pytest
 from hypothesis import given
 from msgspec.structs import replace
 
 from controller.algorithm.decision import conclude, decide
-from controller.algorithm.history import History, Recommendation
+from controller.algorithm.history import History
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Written
 from controller.api.observed import ReadFailure, Reading
 from controller.api.spec import Autoscaler
 from controller.api.status import Status
-from controller.checkpoint.chunks import Chunk, decode_chunk, encode_chunk, hash_uid
-from controller.checkpoint.records import WINDOW_MAX_NS, restore_history, to_record
 from controller.tools.explain.report import explain_sync
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339, parse_rfc3339
 from tests.support import builders as b
@@ -154,49 +149,13 @@ def test_outage_covers_time_without_syncs() -> None:
     assert explain_sync(loop.inputs, None).alternatives[0].desired == 2
 
 
-@pytest.mark.parametrize("keeps_history", [False, True])
 @pytest.mark.parametrize("last_demand", [None, 0])
-def test_outage_survives_a_failover(*, keeps_history: bool, last_demand: int | None) -> None:
+def test_outage_survives_a_failover(last_demand: int | None) -> None:
     loop = Loop(HPA, 16, safeguards="outage")
     loop.run(16, *[None] * 10, last_demand)
-    now = b.now(loop.at_s)
-    record = to_record(loop.history, 16, now.monotonic_ns, now, WINDOW_MAX_NS)
-    restored = restore_history(
-        record, autoscaler=loop.hpa, status=loop.status, replicas=16, initial=History(), now=now, period_ns=0
-    )
-    loop.history = restored if keeps_history else History()
+    loop.history = History()
     assert loop.run(0, 0, 0) == [16, 16, 16]
     assert loop.run(0, 0, 0, 0)[-1] == 2
-
-
-async def test_delay_limit_survives_a_failover() -> None:
-    hpa, key = b.annotate(b.hpa(b.external_metric(value_milli=100)), safeguards="outage"), hash_uid("uid")
-    observation = b.observation(b.scale(6), b.series(0), pods=b.pods(6, ready="False"))
-    hpa, now = replace(hpa, settings=INSTANT.settings), b.now(60)
-    record = to_record(decide(hpa, observation, History(()), b.now()).history, 6, now.monotonic_ns, now, WINDOW_MAX_NS)
-    chunk = await decode_chunk(
-        await encode_chunk(Chunk(now.wall_ns, "run", None, complete=True, chunk_count=1, records={key: record}))
-    )
-    # The new leader's monotonic clock has another origin.
-    history = restore_history(
-        chunk.records[key],
-        autoscaler=hpa,
-        status=Status(),
-        replicas=6,
-        initial=History(),
-        now=Now(now.wall_ns, 0),
-        period_ns=0,
-    )
-    decisions = [decide(hpa, observation, history, Now(b.wall_ns(60 + s), s * NANOSECONDS)) for s in (839, 841)]
-    assert [(item.desired, item.effects[0].name) for item in decisions] == [(6, "outage"), (1, "outage-expired")]
-
-
-async def test_state_of_the_previous_release_still_loads() -> None:
-    packed = [1, 0, "run", None, True, 1, [[hash_uid("uid"), 0, 6, False, [0, 6], [], []]]]
-    chunk = await decode_chunk(zlib.compress(msgspec.msgpack.encode(packed)))
-    assert chunk.records[hash_uid("uid")].history == History((Recommendation(6, 0),))
-    recorded = '{"extensions": {"rollout": {"0": {"replicas": 6, "needed": 6, "fading": ["web-0"]}}}}'
-    assert msgspec.json.decode(recorded, type=History).extensions.rollout[0].replicas == 6
 
 
 def test_long_sync_period_is_not_an_outage() -> None:

@@ -39,7 +39,7 @@ CASES: dict[str, tuple[MetricSpec, Reading, tuple[Pod, ...], str]] = {
     "no metric": (pods_metric(1000), ReadFailure("could not find the metric"), (pod(),), "/apis/custom.metrics"),
     "empty annotation query": (QUEUE, ExternalReading((), origin="annotation"), (pod(),), ""),
     "empty rule query": (cpu(60), ResourceReading((), origin="prometheus"), (pod(),), ""),
-    "empty plug-in result": (QUEUE, ExternalReading((), origin="http-json"), (pod(),), ""),
+    "empty plug-in result": (QUEUE, ExternalReading((), origin="queue-length"), (pod(),), ""),
     "samples of other pods": (cpu(60), PROMETHEUS, (pod("other-0"),), ""),
     "404 from Prometheus": (QUEUE, ReadFailure("404 page not found", "prometheus"), (pod(),), ""),
     "unknown error": (cpu(60), ReadFailure("unexpected"), (pod(),), ""),
