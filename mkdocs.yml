@@ -46,9 +46,7 @@ nav:
       - guides/dashboard.md
       - guides/explain.md
       - guides/lint.md
-      - guides/simulate.md
       - guides/predictive.md
-      - guides/record-and-replay.md
       - guides/lab.md
       - guides/legacy.md
       - guides/plugins.md
@@ -71,7 +69,6 @@ nav:
       - reference/limits.md
       - reference/differences.md
       - reference/behaviour.md
-      - reference/recording-format.md
       - reference/releases.md
       - reference/side-by-side.md
       - reference/demo-coverage.md

@@ -15,5 +15,5 @@ floor, with its daily `forecast`), `algorithm.legacy` (Kubernetes 1.5) and `api.
 `manager` builds, starts and stops these components. `server` and `telemetry` expose health, metrics and logs. `api` and
 `util` hold the shared types and helpers. That is the whole controller.
 
-`tools` (explain, doctor, lint, replay, simulate, the dashboard and the lab) and `cli` are built on top of it.
+`tools` (explain, doctor, lint, create and the dashboard) and `cli` are built on top of it.
 """

@@ -13,11 +13,11 @@ import msgspec
 
 from controller.api.selectors import LabelSelector
 from controller.api.spec import ContainerResourceMetric, MetricSpec, PodsMetric, ResourceMetric, get_effective_target
-from controller.tools.simulation.curve import Line, Wave
 from controller.util.duration import parse_duration
 from controller.util.timestamps import NANOSECONDS
 from lab.apiserver.resources import Object
 from lab.controllers.kubelet import get_container_resource
+from lab.curve import Line, Wave
 from lab.rng import jitter
 from lab.units import parse_duration_s, parse_quantity
 

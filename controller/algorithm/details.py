@@ -1,4 +1,4 @@
-"""Intermediate results of a decision, which `explain` and `replay` display."""
+"""Intermediate results of a decision, which `explain` displays."""
 
 import enum
 from collections.abc import Mapping

@@ -1,7 +1,7 @@
 """The annotations that enable extensions on an HPA, and their validation.
 
 To add an annotation, add a field to `Extensions` and an entry to `ANNOTATIONS`. `Extensions` is part of `Spec`, so
-the value reaches the algorithm, recordings and `lint` without further code.
+the value reaches the algorithm, the sync log and `lint` without further code.
 """
 
 import difflib
@@ -33,7 +33,7 @@ _Replicas = Annotated[int, msgspec.Meta(ge=1, lt=2**31)]
 
 
 class _Value(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
-    """An annotation value in YAML. Subclasses validate in `__post_init__`, which also covers recordings."""
+    """An annotation value in YAML. Subclasses validate in `__post_init__`, which also covers the sync log."""
 
 
 class Pause(_Value, frozen=True):
@@ -79,7 +79,7 @@ class Window(_Value, frozen=True, dict=True):
 
 
 class Extensions(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, gc=False):
-    """The parsed annotations of one HPA. Field names are part of the recording format.
+    """The parsed annotations of one HPA.
 
     Attributes:
         problems: The key and error message of each annotation that was ignored.

@@ -282,12 +282,12 @@ class Forecast(msgspec.Struct, frozen=True, gc=False):
 
 
 class ExtensionInputs(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, gc=False):
-    """The inputs that only extensions use. Recordings store all fields.
+    """The inputs that only extensions use.
 
     Attributes:
         created_ns: The HPA's creationTimestamp, for the legacy algorithm.
         replica_set_owners: The controller (or None) of each pod's ReplicaSet, by the ReplicaSet's uid. ReplicaSets
-            that were not read are absent. Without the owned-pods safeguard, this is an estimate from their names.
+            that were not read are absent.
         has_exclusive_target: Whether all overlapping HPAs are known to scale other targets.
     """
 

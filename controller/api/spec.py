@@ -19,7 +19,7 @@ DEFAULT_SCALE_UP_WINDOW_S: Final = 0
 class Gates(msgspec.Struct, frozen=True, gc=False):
     """The emulated Kubernetes version, its feature gates and its rules. Build one with `gates.resolve_gates`.
 
-    The field defaults are those of 1.36, which recordings without these fields were made with. `gates.GATES` names
+    The field defaults are those of 1.36. `gates.GATES` names
     the feature gates, and `gates.RULES_SINCE` describes the rules.
 
     Attributes:

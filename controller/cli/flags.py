@@ -14,7 +14,7 @@ from controller.util.flags import Flag, output_file
 OUTPUT_FORMATS: Final = ("text", "wide", "json", "yaml")
 _RESOURCE_PREFIX: Final = re.compile(r"(hpa|horizontalpodautoscalers?)((\.v\d)?\.autoscaling)?/", re.IGNORECASE)
 _NOT_PATHS: Final = frozenset(("command", "output", "name", "namespace", "context"))
-_INPUT_SUFFIXES: Final = (".yaml", ".yml", ".json", ".jsonl", ".gz")
+_INPUT_SUFFIXES: Final = (".yaml", ".yml", ".json")
 """The files that commands read from a directory."""
 
 
@@ -56,16 +56,11 @@ def add_emulated_version_flag(parser: argparse.ArgumentParser) -> None:
     Flag("--emulated-version", parse_emulated_version, DEFAULT_VERSION, text, "VERSION").add_to(parser)
 
 
-def output_file_or_stdout(text: str) -> str:
-    """Validate an output path like `output_file`, but accept `-` for standard output."""
-    return text if text == "-" else str(output_file(text))
-
-
 def check_output_files(parser: argparse.ArgumentParser, args: argparse.Namespace) -> None:
     """Exit with a usage error if another argument, the kubeconfig or standard input refers to an output file."""
     for action in parser._actions:  # noqa: SLF001  # argparse has no public list of flags.
         value = getattr(args, action.dest, None)
-        if action.type not in (output_file, output_file_or_stdout) or value in (None, "-"):
+        if action.type is not output_file or value is None:
             continue
         output = Path(value)
         if _is_stdin(output) or any(_includes(path, output) for path in _list_paths(args, skip=action.dest)):
@@ -75,16 +70,16 @@ def check_output_files(parser: argparse.ArgumentParser, args: argparse.Namespace
 
 
 def _list_paths(args: argparse.Namespace, *, skip: str) -> Iterator[Path]:
-    """Yield every possible path in the arguments, including those in `hpa=FILE,…` and `@FILE`."""
+    """Yield every possible path in the arguments, including those in `--flag=FILE`."""
     kubeconfigs = os.environ.get("KUBECONFIG") or os.path.expanduser("~/.kube/config")  # noqa: PTH111  # Path can raise.
     yield from map(Path, filter(None, kubeconfigs.split(os.pathsep)))
     for name, values in vars(args).items():
-        for item in values if isinstance(values, list) else [values]:
-            value = ",".join(item) if isinstance(item, list) else item  # The parts of a `--variant`.
-            if isinstance(value, str | Path) and name != skip and name not in _NOT_PATHS:
-                for part in (str(value), *str(value).split(",")):
-                    tails = (part[match.end() :].strip() for match in re.finditer("^|[=@]", part))
-                    yield from map(Path, filter(None, tails))
+        if name == skip or name in _NOT_PATHS:
+            continue
+        for value in values if isinstance(values, list) else [values]:
+            if isinstance(value, str | Path):
+                candidates = (str(value), str(value).partition("=")[2])
+                yield from map(Path, filter(None, candidates))
 
 
 def _includes(path: Path, output: Path) -> bool:

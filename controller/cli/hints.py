@@ -19,7 +19,7 @@ _COMMAND: Final = f"(?:kubectl|{PROGRAM}) "
 _IN_BACKTICKS: Final = re.compile(f"(?<=`){_COMMAND}[^`\n]+(?=`)")
 _ON_OWN_LINE: Final = re.compile(f"^{_COMMAND}.+", re.MULTILINE)
 _OWN_COMMAND: Final = re.compile(rf"(?:kubectl hpa|{PROGRAM}) (\S+)")
-_WITHOUT_CONNECTION_FLAGS: Final = ("run", "lint", "replay")
+_WITHOUT_CONNECTION_FLAGS: Final = ("run", "lint")
 
 
 def qualify_command(command: str, args: argparse.Namespace) -> str:

@@ -17,7 +17,6 @@ from types import ModuleType
 from typing import Any, Final, NoReturn, cast
 
 from controller.cli.connection_flags import is_workload
-from controller.cli.flags import check_output_files
 from controller.cli.hints import qualify_commands
 from controller.cli.output import (
     EXIT_BROKEN_PIPE,
@@ -44,14 +43,11 @@ _GROUPS: Final = {
         "explain": ("explain", "Explain an HPA's last scaling decision"),
         "doctor": ("doctor", "Check a cluster's HPAs for problems and suggest fixes"),
         "top": ("top", "List HPAs with their metrics, replicas and limits"),
-        "dashboard": ("dashboard", "Open the web dashboard for a cluster or for recordings"),
+        "dashboard": ("dashboard", "Open the web dashboard"),
         "rules": ("rules", "List the metrics of a Prometheus rules file, or run the queries of one HPA"),
     },
-    "Improve HPA settings": {
-        "simulate": ("simulate.command", "Simulate an HPA under a load curve or past load"),
+    "Check manifests": {
         "lint": ("lint", "Validate HPA manifests and warn about common mistakes"),
-        "record": ("record", "Record an HPA's syncs from a running controller"),
-        "replay": ("replay", "Replay recorded scaling decisions"),
     },
     "Stop and start scaling": {
         "pause": ("pause", "Pause the scaling of one HPA"),
@@ -75,6 +71,9 @@ COMMANDS: Final = {name: command for group in _GROUPS.values() for name, command
 _REMOVED_COMMANDS: Final = {
     "tune": "it was removed in 0.4; try a setting in shadow mode, or with `make run` in the repository",
     "lab": "it was removed in 0.5; use `make run` in the repository",
+    "simulate": "it was removed in 0.5; try a setting in shadow mode, or with `make run` in the repository",
+    "record": "it was removed in 0.5; `explain -o json` prints the inputs of a sync",
+    "replay": "it was removed in 0.5; use `explain --at` for a past decision, or try a setting in shadow mode",
 }
 """What to use instead of each command of an earlier version."""
 
@@ -99,17 +98,7 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
     },
     "pause": {"Stop all scaling": "web", "Block scale-downs for two hours": "web --direction down --for 2h"},
     "resume": {"End a pause": "web -n shop"},
-    "record": {"Record ten minutes of syncs": "hpa/web -n shop --for 10m --output-file web.jsonl.gz"},
-    "replay": {
-        "Show the recorded decisions": "web.jsonl.gz",
-        "Compare them with a higher tolerance": "web.jsonl.gz --set tolerance=0.2 --report web.html",
-    },
-    "simulate": {
-        "Triple the load after five minutes": "-f web.yaml --load 4@0s,4@5m,12@5m",
-        "Compare two configurations": "-f web.yaml --variant maxReplicas=10 --report web.html",
-        "Try another target on last week's load": "hpa/web --prometheus-url http://localhost:9090 --variant target=50",
-    },
-    "dashboard": {"Open the dashboard for the current cluster": "", "Browse a recording": "web.jsonl.gz"},
+    "dashboard": {"Open the dashboard for the current cluster": ""},
     "explain": {
         "Explain the replica count of an HPA": "hpa/web -n shop",
         "Follow its decisions": "shop/web --watch",
@@ -257,7 +246,6 @@ def _run(program: str, argv: list[str]) -> int:
         _discard_logs()
     parser = build_parser(name)
     args = parser.parse_args(argv[1:])
-    check_output_files(parser, args)
     return run_command(_import_command(name), args)
 
 

@@ -7,14 +7,12 @@ import shutil
 import sys
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TextIO
 
 import msgspec
 
-from controller.tools.errors import EXIT_OK, EXIT_USAGE
-from controller.util.files import describe_error
+from controller.tools.errors import EXIT_OK
 from controller.util.text import escape_controls, printable
 
 if TYPE_CHECKING:
@@ -156,19 +154,6 @@ class SafeWriter:
         except OSError as error:
             self.error = error
             self._on_error()
-
-
-def write_report(path: Path, page: str) -> int:
-    """Write an HTML report and return the exit code. On failure, print the error and remove a newly created file."""
-    is_new = not os.path.lexists(path)
-    try:
-        path.write_text(page, encoding="utf-8", errors="backslashreplace")
-    except OSError as error:
-        if is_new:
-            with suppress(OSError):
-                path.unlink(missing_ok=True)
-        return print_error(f"--report: {path}: {describe_error(error)}", EXIT_USAGE)
-    return EXIT_OK
 
 
 def print_retry(message: str) -> None:

@@ -1,4 +1,4 @@
-"""Forecast a daily replica floor from measured load, and back-test it. Shared by the controller and `simulate`."""
+"""Forecast a daily replica floor from measured load, and back-test it."""
 
 import math
 import statistics

@@ -49,14 +49,8 @@ class Addon:
         self.observers: tuple[SyncObserver, ...] = ()
         self.routes: Mapping[str, Handler] = {}
 
-    def start(self) -> None:
-        """Acquire resources once the API server's version is known. An error stops the startup."""
-
     async def run(self) -> None:
         """Do background work until cancelled."""
-
-    async def stop(self) -> None:
-        """Release the resources of `start`, after the last sync."""
 
     def get_health_notes(self) -> Iterable[HealthNote]:
         """Return notes for `/readyz?verbose`. They do not affect readiness."""

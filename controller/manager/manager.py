@@ -119,8 +119,6 @@ class Manager:
             cleanup.push_async_callback(self.server.stop)
             await run_until_stopped(stop, self._connect())
             if not stop.is_set():
-                self.addon.start()
-                cleanup.push_async_callback(self.addon.stop)
                 await self.server.start()
                 async with self._tasks:
                     self._start_background_tasks()

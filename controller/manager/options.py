@@ -10,12 +10,10 @@ import socket
 import uuid
 from dataclasses import dataclass, field, fields
 from functools import partial
-from pathlib import Path
 from typing import Any, Final
 
 from controller.api import gates
 from controller.api.extensions import ALGORITHMS, parse_safeguards
-from controller.api.quantity import QuantityError, parse
 from controller.api.sharding import Shard
 from controller.api.spec import Settings
 from controller.kube.errors import ConfigurationError
@@ -30,7 +28,6 @@ from controller.util.flags import (
     bind_address,
     count,
     duration,
-    file_path,
     go_bool,
     namespace_list,
     non_negative_number,
@@ -42,12 +39,13 @@ from controller.util.flags import (
 
 _KUBE_CONTROLLER_MANAGER_LEASE: Final = ("kube-system", "kube-controller-manager")
 _SERVABLE: Final[tuple[Family, ...]] = ("custom", "external")
-_RECORD_BYTES_MIN: Final = 1024 * 1024
 
 REMOVED_FLAGS: Final = {
     "--status-update-interval": "removed in 0.4: omit it, or set --status-update-budget (default 20 per second)",
     "--keep-history": "removed in 0.5: omit it; as in Kubernetes, history restarts from the current replicas",
     "--keep-history-interval": "removed in 0.5 with --keep-history: omit it",
+    "--record": "removed in 0.5: omit it; `explain -o json` prints the inputs of a sync",
+    "--record-max-bytes": "removed in 0.5 with --record: omit it",
 }
 """The advice for each flag that an earlier release had."""
 
@@ -78,16 +76,6 @@ def _parse_api_groups(text: str) -> tuple[str, ...]:
     if not set(names) <= set(_SERVABLE):
         raise ValueError(f"invalid groups {text!r}: expected custom, external or custom,external")
     return names
-
-
-def _parse_size(text: str) -> int:
-    try:
-        amount = parse(text).milli() // 1000
-    except QuantityError as error:
-        raise ValueError(f"invalid size {text!r}: expected a quantity such as 500Mi or 2Gi") from error
-    if amount < _RECORD_BYTES_MIN:
-        raise ValueError(f"invalid size {text!r}: expected at least 1Mi")
-    return amount
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -336,22 +324,6 @@ class Options:
         "",
         "metrics APIs to serve: custom, external or both (default: each one that has something to serve)",
         "LIST",
-    )
-
-    record_directory: Path | None = _flag(
-        "--record",
-        file_path,
-        None,
-        "record every sync's inputs and decision in this directory, for `hpa-controller replay` (default: off)",
-        "DIR",
-        section="recording",
-    )
-    record_bytes_max: int = _flag(
-        "--record-max-bytes",
-        _parse_size,
-        "1Gi",
-        "maximum total size of the recordings; the oldest files are deleted first",
-        "QUANTITY",
     )
 
     identity: str

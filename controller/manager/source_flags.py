@@ -244,7 +244,6 @@ def build_server_settings(args: argparse.Namespace) -> ServerSettings | None:
     """Return the Prometheus connection, or None without a URL. Raise ValueError if the flags are invalid."""
     if not args.prometheus_url:
         return None
-    nan_as_zero = getattr(args, "prometheus_nan_as_zero", False)  # `simulate` does not have this flag.
-    server = ServerSettings(**read_fields(SERVER_FLAGS, args), nan_as_zero=nan_as_zero)
+    server = ServerSettings(**read_fields(SERVER_FLAGS, args), nan_as_zero=args.prometheus_nan_as_zero)
     check_settings(server)
     return server

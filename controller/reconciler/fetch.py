@@ -9,7 +9,6 @@ import structlog
 from msgspec.structs import replace
 
 from controller.algorithm.decision import path_before_metrics
-from controller.algorithm.extensions.owned_pods import estimate_replica_set_owners
 from controller.api import selectors
 from controller.api.annotations import ANNOTATION, Queries, get_queries
 from controller.api.codec.objects import decode_created_ns
@@ -165,12 +164,12 @@ class OwnershipReader:
     autoscalers: Store[HorizontalPodAutoscaler]
 
     async def add_ownership(self, autoscaler: Autoscaler, observation: Observation) -> Observation:
-        """Add the safeguard's inputs. If it is disabled, read nothing and add an estimate for `replay --set`."""
-        target = autoscaler.spec.target
-        if "owned-pods" in autoscaler.safeguards:
-            owners = await self.owners.get(autoscaler.namespace, observation.pods, _FIRST_LIST_WAIT_S)
-        elif not (owners := estimate_replica_set_owners(target, observation)):
+        """Add the safeguard's inputs. Read nothing if it is disabled."""
+        if "owned-pods" not in autoscaler.safeguards:
             return observation
+
+        owners = await self.owners.get(autoscaler.namespace, observation.pods, _FIRST_LIST_WAIT_S)
+        target = autoscaler.spec.target
         others = [self.autoscalers.get(key) for key in observation.overlapping if key != autoscaler.key]
         targets = {(hpa.spec.target.kind, hpa.spec.target.name) for hpa in others if hpa is not None}
         is_exclusive = (target.kind, target.name) not in targets

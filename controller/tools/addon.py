@@ -1,6 +1,5 @@
-"""The add-on of `run` and `lab`: explain, top, the dashboard, shadow comparisons, recordings and preflight checks."""
+"""The add-on of `run` and `lab`: explain, top, the dashboard, shadow comparisons and preflight checks."""
 
-import asyncio
 from collections.abc import Iterable
 
 import msgspec
@@ -17,7 +16,6 @@ from controller.tools.dashboard.routes import build_dashboard_routes
 from controller.tools.dashboard.source import LocalSource
 from controller.tools.explain.report import describe_sync
 from controller.tools.explain.response import PATH as EXPLAIN_PATH
-from controller.tools.introspection.observers.recorder import Recorder
 from controller.tools.introspection.observers.shadow import ShadowComparator
 from controller.tools.introspection.observers.sync_log import SyncLog
 from controller.tools.introspection.preflight import PreflightChecks
@@ -26,11 +24,8 @@ from controller.tools.introspection.routes import shadow
 from controller.tools.introspection.routes.common import Availability
 from controller.tools.introspection.routes.explain import build_explain_route
 from controller.tools.introspection.routes.modes import MODES_PATH, ModesSource
-from controller.tools.introspection.routes.record import PATH as RECORD_PATH
-from controller.tools.introspection.routes.record import SyncBroadcaster
 from controller.tools.introspection.routes.sources import SOURCES_PATH, build_sources
 from controller.tools.introspection.routes.top import build_top_route
-from controller.tools.recording.format_v2 import RecordingEncoder
 from controller.tools.shadow import PATH as SHADOW_PATH
 from controller.tools.summary import PATH as TOP_PATH
 from controller.tools.summary import SummaryStore
@@ -41,7 +36,6 @@ class Introspection(Addon):
     """The sync observers with their HTTP routes and Prometheus metrics, and the preflight checks.
 
     Attributes:
-        recorder: The writer of recordings, or None without `--record`.
         dashboard: The dashboard's data source.
     """
 
@@ -71,13 +65,7 @@ class Introspection(Addon):
         for observer in (self._sync_log, self._summaries, self._comparator):
             autoscalers.add_event_handler(observer)
 
-        encoder = RecordingEncoder(period_s, clock.now())
-        directory = options.record_directory
-        self.recorder = None if directory is None else Recorder(directory, options.record_bytes_max, encoder)
-        broadcaster = SyncBroadcaster(encoder, clock.now, get_settings)
-        recording = () if self.recorder is None else (self.recorder,)
-        stateful = skip_deleted(informers, self._sync_log, self._summaries, self._comparator)
-        self.observers = (stateful, broadcaster, *recording)
+        self.observers = (skip_deleted(informers, self._sync_log, self._summaries, self._comparator),)
 
         def get_duplicates() -> list[str]:
             return foreign_writers.duplicates
@@ -101,7 +89,6 @@ class Introspection(Addon):
                 self._summaries, autoscalers, availability, clock, get_settings, options, get_duplicates
             ),
             SHADOW_PATH: shadow.build_shadow_route(self._comparator, foreign_writers, autoscalers),
-            RECORD_PATH: broadcaster.route(availability.check_hpa),
             MODES_PATH: _build_constant_route(
                 ModesSource(options.lease_namespace, options.modes_configmap, options.shadow)
             ),
@@ -109,19 +96,9 @@ class Introspection(Addon):
             **build_dashboard_routes(self.dashboard),
         }
 
-    def start(self) -> None:
-        """Start the recording. Raises `NotRecordableError` if its directory is not writable."""
-        if self.recorder is not None:
-            self.recorder.start(self.components.get_settings())
-
     async def run(self) -> None:
         """Repeat the preflight checks."""
         await self.preflight.run(self._informers.wait_for_cache_sync)
-
-    async def stop(self) -> None:
-        """Finish the recording."""
-        if self.recorder is not None:
-            await asyncio.to_thread(self.recorder.stop)
 
     def get_health_notes(self) -> Iterable[HealthNote]:
         """Return the findings of the preflight checks."""
@@ -135,8 +112,6 @@ class Introspection(Addon):
         """Yield the observers' Prometheus metrics."""
         yield gauge("hpa_controller_traces_bytes", "Memory used by the log of recent syncs.", self._sync_log.size_bytes)
         yield from shadow.collect(self._comparator, self._foreign_writers)
-        if self.recorder is not None:
-            yield from self.recorder.collect()
 
     def _get_status(self) -> ControllerStatus:
         """Describe this instance for the dashboard."""

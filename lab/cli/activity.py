@@ -12,8 +12,8 @@ from controller.api.status import Condition
 from controller.tools.explain.report import describe_sync
 from controller.tools.formatting import strip_selector
 from controller.tools.localtime import localize
+from controller.tools.reasons import format_reasons
 from controller.tools.summary import NS_PER_MS, Row, build_row, summarize
-from controller.tools.timeline import format_reasons
 from lab.lab import LabEvent
 
 _EVENTS_MAX: Final = 200

@@ -17,6 +17,7 @@ from typing import Final
 import msgspec
 from rich.console import Console
 
+from controller.algorithm.record import SyncObserver
 from controller.cli.main import Parser
 from controller.cli.output import SafeWriter
 from controller.kube.config import load
@@ -115,8 +116,8 @@ async def run_lab(args: argparse.Namespace, directory: Path) -> None:
         raise writer.error
 
 
-def build_manager(lab: Lab, run_options: Options, activity: Activity) -> Manager:
-    """Build a controller that connects to a started lab and reports its syncs to `activity`."""
+def build_manager(lab: Lab, run_options: Options, activity: Activity, *others: SyncObserver) -> Manager:
+    """Build a controller that connects to a started lab and reports its syncs to `activity` and `others`."""
     config = load(str(lab.kubeconfig), environment={})
     run_options = with_prometheus_url(run_options, lab.prometheus.url)
     activity.sources = describe_sources(run_options)
@@ -126,7 +127,7 @@ def build_manager(lab: Lab, run_options: Options, activity: Activity) -> Manager
         """Run once, at the first sync, when the listener has its port."""
         set_introspection_address(lab.kubeconfig, activity.introspection_address())
 
-    observers = (lambda _: publish_address(), activity.on_sync)
+    observers = (lambda _: publish_address(), activity.on_sync, *others)
     manager = wiring.build_manager(run_options, config, Introspection, clock=LabClockAdapter(lab), observers=observers)
     activity.introspection_address = lambda: manager.server.introspection.address
     return manager

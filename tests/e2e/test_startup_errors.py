@@ -72,7 +72,3 @@ async def test_port_in_use(control_plane: ControlPlane) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
         await assert_fails(control_plane.admin_kubeconfig, BAD_INPUT, address, f"--metrics-bind-address={address}")
-
-
-async def test_unwritable_recording_directory(control_plane: ControlPlane) -> None:
-    await assert_fails(control_plane.admin_kubeconfig, BAD_INPUT, "/dev/null/out", "--record=/dev/null/out")

@@ -1,4 +1,4 @@
-"""The seed corpus: valid documents of each kind that the controller, lint and replay read."""
+"""The seed corpus: valid documents of each kind that the controller and lint read, and recordings."""
 
 import gzip
 import itertools
@@ -6,8 +6,6 @@ import json
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
-
-from tests.support.recordings.v2 import CPU, header, rising_and_falling
 
 DATA: Final = Path(__file__).parent.parent / "data"
 _RECORDINGS: Final = 12
@@ -194,11 +192,6 @@ def recordings() -> tuple[tuple[dict[str, Any], ...], ...]:
     paths = sorted((DATA / "recordings").glob("*.jsonl.gz"), key=lambda path: path.stat().st_size)
     chosen = paths[: len(paths) // 2 : max(1, len(paths) // 2 // _RECORDINGS)]
     return tuple(_read_head(path) for path in chosen)
-
-
-def live_recording() -> bytes:
-    """Build a version 2 recording."""
-    return b"".join((header(CPU), *rising_and_falling()))
 
 
 def _read_head(path: Path) -> tuple[dict[str, Any], ...]:

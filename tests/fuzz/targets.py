@@ -20,15 +20,15 @@ from controller.kube.rest.client import LineSplitter
 from controller.kube.rest.error_mapping import error_from_response
 from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.queries import restrict_to_namespace
-from controller.tools import timeline
 from controller.tools.lint.lint import format_json_lines, format_text, lint
 from controller.tools.manifest.load import parse_documents
-from controller.tools.recording.lines import RecordingError
-from controller.tools.recording.replay import group_recordings
-from controller.tools.variants import AS_RECORDED, Variant
+from controller.tools.reasons import format_reasons
 from tests.fuzz import corpus
 from tests.fuzz.mutations import encode
 from tests.support.metrics_lists import each_pod_metrics
+from tests.support.recordings.format import Recording
+from tests.support.recordings.lines import RecordingError
+from tests.support.recordings.replay import replay
 
 RECORDING_FILE: Final = "fuzz.jsonl"
 MANIFEST_FILE: Final = "fuzz.yaml"
@@ -79,7 +79,6 @@ def build_targets() -> tuple[Target, ...]:
         Target("queries", (encode(corpus.queries()),), _queries),
         Target("lint", manifests, _lint),
         Target("replay", recordings, _replay, is_json_lines=True),
-        Target("replay of a live run", (corpus.live_recording(),), _replay, is_json_lines=True),
     )
 
 
@@ -160,21 +159,16 @@ def _lint(data: bytes) -> Outcome:
 
 
 def _replay(data: bytes) -> Outcome:
+    """Run the algorithm on a mutated recording, which reaches it with inputs that no generator would draw."""
     path = _get_temp_directory() / RECORDING_FILE
     path.write_bytes(data)
-    notes: list[str] = []
     try:
-        [open_source] = group_recordings([path])
-        source = open_source()
-        notes = source.notes
-        for frame in source.frames((AS_RECORDED, Variant("what if", ("tolerance=0.2",)))):
-            for sync in frame.syncs:
-                scaled_to = None if sync.outcome is None else sync.outcome.scaled_to
-                timeline.format_line(frame.t, scaled_to, sync.decision, frame.hpa)
-                msgspec.json.encode(sync.outcome)
+        for frame in replay(Recording(path)):
+            format_reasons(frame.decision)
+            msgspec.json.encode(frame.outcome)
     except RecordingError as error:
-        notes = [*notes, str(error)]
-    return Outcome(accepted=not notes, messages=tuple(note.replace(str(path), RECORDING_FILE) for note in notes))
+        return Outcome(accepted=False, messages=(str(error).replace(str(path), RECORDING_FILE),))
+    return Outcome(accepted=True)
 
 
 _cleanup: Final = contextlib.ExitStack()

@@ -10,7 +10,6 @@ from controller.algorithm.decision import conclude, decide
 from controller.algorithm.record import BlockReason, SyncRecord
 from controller.algorithm.result import Written
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.spec import Settings
 from controller.api.status import Status
 from controller.server.listener import HttpListener
 from controller.tools import shadow
@@ -19,10 +18,8 @@ from controller.tools.introspection.observers.shadow import ShadowComparator
 from controller.tools.introspection.observers.sync_log import SyncLog
 from controller.tools.introspection.routes.common import Availability
 from controller.tools.introspection.routes.explain import build_explain_route
-from controller.tools.introspection.routes.record import SyncBroadcaster
 from controller.tools.introspection.routes.shadow import build_shadow_route
 from controller.tools.introspection.routes.top import build_top_route
-from controller.tools.recording.format_v2 import RecordingEncoder
 from controller.tools.summary import PATH as TOP_PATH
 from controller.tools.summary import SummaryStore
 from controller.util.clock import SystemClock
@@ -50,11 +47,6 @@ def make_sync(
     write = Written() if decision.rescales and blocked is None else None
     result = conclude(autoscaler, observed.status, decision, write, at)
     return SyncRecord(cached, observed, past, at, decision, write, result, at, blocked)
-
-
-def make_broadcaster(heartbeat_s: float = 0.001) -> SyncBroadcaster:
-    """Build the `/record` broadcaster of a controller that started a day ago."""
-    return SyncBroadcaster(RecordingEncoder(15.0, now(-86_400)), now, Settings, heartbeat_s=heartbeat_s)
 
 
 class FakeController:

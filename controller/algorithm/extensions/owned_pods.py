@@ -35,17 +35,6 @@ def filter_pods(target: Reference, observation: Observation) -> tuple[Observatio
     return replace(observation, pods=kept, readings=readings), Effect("owned-pods", "; ".join(notes)) if notes else None
 
 
-def estimate_replica_set_owners(target: Reference, observation: Observation) -> dict[str, Owner | None]:
-    """Estimate `replica_set_owners` from the names of the ReplicaSets. Return nothing if none looks foreign."""
-    owner = Owner(target.kind, target.name, observation.scale.uid if isinstance(observation.scale, Scale) else "")
-    owners = {
-        item.uid: owner if target.name in (item.name, item.name.rpartition("-")[0]) else None
-        for item in {pod.owner: None for pod in observation.pods}
-        if item is not None and item.kind == "ReplicaSet"
-    }
-    return owners if None in owners.values() else {}
-
-
 def _check_ownership(target: Reference, observation: Observation) -> dict[str, bool | None]:
     """Return whether the target owns each pod, by pod name. None means unknown."""
     uid = observation.scale.uid if isinstance(observation.scale, Scale) else ""

@@ -17,7 +17,6 @@ from controller.api.codec.schemas import (
     convert_selector,
     intern_value,
 )
-from controller.api.quantity import to_stored_form
 from controller.api.selectors import LabelSelector
 from controller.api.spec import (
     DEFAULT_METRICS,
@@ -37,8 +36,6 @@ from controller.api.spec import (
     Spec,
     Target,
     UnknownMetric,
-    clamp_tolerance,
-    metric_type,
 )
 from controller.api.status import Condition, MetricStatus, Status
 from controller.util.text import intern
@@ -408,63 +405,6 @@ def serialize_metric_status(status: MetricStatus) -> dict[str, Any]:
     if status.described is not None:
         source["describedObject"] = serialize_reference(status.described)
     return {"type": status.type, SOURCE_KEYS[status.type]: source}
-
-
-def serialize_spec(spec: Spec) -> dict[str, Any]:
-    """Convert a spec to a JSON-ready dict in autoscaling/v2. This is the inverse of `parse_spec`."""
-    body = {
-        "scaleTargetRef": serialize_reference(spec.target),
-        "minReplicas": spec.replicas_min,
-        "maxReplicas": spec.replicas_max,
-        "metrics": [_serialize_metric(metric) for metric in spec.metrics],
-    }
-    if spec.behavior is not None:
-        up = spec.behavior.scale_up
-        down = spec.behavior.scale_down
-        body["behavior"] = {"scaleUp": _serialize_rules(up), "scaleDown": _serialize_rules(down)}
-    return _drop_unset(body)
-
-
-def _serialize_metric(metric: MetricSpec) -> dict[str, Any]:
-    if isinstance(metric, UnknownMetric):
-        return {"type": metric.type}
-    target = metric.target
-    amounts = {"value": target.value_milli, "averageValue": target.average_value_milli}
-    fields = {name: to_stored_form(f"{milli}m") for name, milli in amounts.items() if milli is not None}
-    source: dict[str, Any] = {
-        "target": _drop_unset({"type": target.type, "averageUtilization": target.average_utilization, **fields})
-    }
-    if isinstance(metric, ResourceMetric | ContainerResourceMetric):
-        source["name"] = metric.name
-    else:
-        source["metric"] = _serialize_identifier(metric.metric)
-    if isinstance(metric, ContainerResourceMetric):
-        source["container"] = metric.container
-    if isinstance(metric, ObjectMetric):
-        source["describedObject"] = serialize_reference(metric.described)
-    return {"type": metric_type(metric), SOURCE_KEYS[metric_type(metric)]: source}
-
-
-def _serialize_rules(rules: Rules) -> dict[str, Any]:
-    body = {
-        "stabilizationWindowSeconds": rules.window_s,
-        "selectPolicy": rules.select,
-        "policies": [
-            {"type": item.type, "value": item.value, "periodSeconds": item.period_s} for item in rules.policies
-        ],
-        "tolerance": None if rules.tolerance is None else _serialize_tolerance(rules.tolerance),
-    }
-    return _drop_unset(body)
-
-
-def _serialize_tolerance(tolerance: float) -> str:
-    # Written out in full, a huge tolerance would be longer than a quantity may be.
-    style = ".9f" if tolerance <= quantity.INT64_MAX else "e"
-    return to_stored_form(format(clamp_tolerance(tolerance), style))
-
-
-def _drop_unset(body: dict[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in body.items() if value is not None}
 
 
 def serialize_reference(reference: Reference) -> dict[str, Any]:

@@ -23,7 +23,7 @@ from controller.tools.errors import EXIT_OK, CommandError
 USAGE: Final = "bash|zsh|fish|powershell"
 _COMPLETION_TIMEOUT_S: Final = 3.0
 
-NAMING_COMMANDS: Final = ("doctor", "explain", "pause", "record", "resume", "rules", "shadow", "top")
+NAMING_COMMANDS: Final = ("doctor", "explain", "pause", "resume", "rules", "shadow", "top")
 """Commands whose argument is an HPA in the cluster. Completing it does not import them."""
 
 _COMMON_FLAGS: Final = ("-n", "--namespace", "--context", "--kubeconfig")

@@ -1,4 +1,4 @@
-"""`hpa-controller dashboard`: serve the web dashboard for a cluster or for recordings."""
+"""`hpa-controller dashboard`: serve the web dashboard for a cluster."""
 
 import argparse
 import asyncio
@@ -14,24 +14,17 @@ from controller.cli.connection_flags import add_connection_flags, build_location
 from controller.cli.hints import qualify_commands
 from controller.cli.output import print_error, print_lines
 from controller.tools.errors import EXIT_OK, UnreachableError, UsageError
-from controller.util.flags import file_path, int_between, namespace
+from controller.util.flags import int_between, namespace
 
 if TYPE_CHECKING:
     from controller.manager.manager import Manager
     from controller.tools.dashboard.model import DataSource, Detail, DetailQuery, Overview, OverviewQuery
 
-USAGE: Final = "[RECORDING...] [-n NAMESPACE] [--port PORT] [FLAGS]"
+USAGE: Final = "[-n NAMESPACE] [--port PORT] [FLAGS]"
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `dashboard`."""
-    parser.add_argument(
-        "paths",
-        nargs="*",
-        type=file_path,
-        metavar="RECORDING",
-        help="files or directories to show instead of a cluster",
-    )
     scope = parser.add_mutually_exclusive_group()
     scope.add_argument(
         "-n",
@@ -52,19 +45,17 @@ def run(args: argparse.Namespace) -> int:
     """Serve the dashboard until SIGINT or SIGTERM."""
     from controller.server.listener import BindError
     from controller.telemetry import log
-    from controller.tools.dashboard.recordings import load_recordings
 
     try:
-        recordings = load_recordings(args.paths) if args.paths else None
         log.configure("error", "console")
-        asyncio.run(_serve(args, recordings))
+        asyncio.run(_serve(args))
     except BindError as error:
         raise UsageError(str(error)) from error
     return EXIT_OK
 
 
-async def _serve(args: argparse.Namespace, source: "DataSource | None") -> None:
-    """Serve `source`, or else the cluster, until a signal arrives.
+async def _serve(args: argparse.Namespace) -> None:
+    """Serve the dashboard until a signal arrives.
 
     Raises:
         BindError: The port is in use.
@@ -75,12 +66,10 @@ async def _serve(args: argparse.Namespace, source: "DataSource | None") -> None:
     from controller.tools.dashboard.routes import build_dashboard_routes
 
     stop = asyncio.Event()
-    shadow = None
     async with AsyncExitStack() as stack:
-        if source is None:
-            source, shadow = await _connect(args, stack)
-            source = _QualifiedSource(source, args)
-        listener = HttpListener(f"127.0.0.1:{args.port}", protect_routes(build_dashboard_routes(source)), flag="--port")
+        source, shadow = await _connect(args, stack)
+        routes = build_dashboard_routes(_QualifiedSource(source, args))
+        listener = HttpListener(f"127.0.0.1:{args.port}", protect_routes(routes), flag="--port")
         await listener.start()
         stack.push_async_callback(listener.stop)
         for number in (signal.SIGINT, signal.SIGTERM):

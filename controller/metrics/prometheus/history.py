@@ -99,26 +99,6 @@ class LoadHistory:
         await self._server.close()
 
 
-def build_container_query(autoscaler: Autoscaler, container: str) -> ScopedQuery:
-    """Build the query for the CPU usage of one container, averaged over the target's pods."""
-    usage = _select_usage(autoscaler, "cpu", f"={quote_string(container)}")
-    return ScopedQuery(f"avg({usage})", Scope(autoscaler.namespace))
-
-
-def build_replicas_query(autoscaler: Autoscaler) -> ScopedQuery:
-    """Build the query for the replica count from kube-state-metrics, preferring the HPA's series to its target's."""
-    namespace = quote_string(autoscaler.namespace)
-    target = autoscaler.spec.target
-    sources = [("horizontalpodautoscaler", "status_current_replicas", autoscaler.name)]
-    if target.kind in ("Deployment", "StatefulSet", "ReplicaSet"):
-        sources.append((target.kind.lower(), "status_replicas", target.name))
-    parts = (
-        f"max(kube_{kind}_{field}{{namespace={namespace},{kind}={quote_string(name)}}})"
-        for kind, field, name in sources
-    )
-    return ScopedQuery(" or ".join(parts), Scope(autoscaler.namespace))
-
-
 def _select_usage(autoscaler: Autoscaler, resource: str, container_matcher: str) -> str:
     namespace, pods = map(quote_string, (autoscaler.namespace, build_pod_name_pattern(autoscaler.spec.target)))
     usage = _USAGE[resource] % f"namespace={namespace},pod=~{pods},container{container_matcher}"

@@ -11,7 +11,6 @@ from typing import Final, Generic, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from controller.api.codec.objects import ConfigMap
 from controller.api.sharding import Shard
 from controller.kube.errors import ApiError, AuthError, NotFound
 from controller.kube.flowcontrol import RequestClass
@@ -37,8 +36,6 @@ _LEASE_NAMESPACE: Final = "hpa-controller.io/lease-namespace"
 _DEFAULT_NAMESPACES: Final = ("hpa-system", "kube-system")
 _BIND: Final = re.compile(r"--introspection-bind-address[= ](\S+)")
 _SHARD_FLAGS: Final = re.compile(r"--(shard|total-shards)[= ]([1-9][0-9]{0,3})")
-_RULES_FILE: Final = re.compile(r"--prometheus-rules[= ]\S*/([^/\s]+)/([^/\s]+)")
-"""Captures the directory and file name of the rules. The chart names that directory after the ConfigMap's volume."""
 _HOST_NAME_MAX: Final = 63
 """The kubelet truncates longer pod names to form the hostname."""
 
@@ -58,16 +55,10 @@ class _ControllerContainer(msgspec.Struct, rename="camel", frozen=True):
     args: list[str] | None = None
 
 
-class _Volume(msgspec.Struct, rename="camel", frozen=True):
-    name: str = ""
-    config_map: _NamedMetadata | None = None
-
-
 class _ControllerPodSpec(msgspec.Struct, rename="camel", frozen=True):
     containers: tuple[_ControllerContainer, ...] = ()
     host_network: bool = False
     node_name: str = ""
-    volumes: tuple[_Volume, ...] = ()
 
 
 class _PodStatus(msgspec.Struct, rename="camel", frozen=True):
@@ -185,19 +176,6 @@ async def _list_installed(client: RestClient, resource: str, namespace: str, **s
         hint = "" if namespace else "; specify the controller's namespace with --lease-namespace"
         raise AuthError(f"{denial}{hint}", denial.status, denial.reason) from denial
     return bodies
-
-
-async def read_installed_rules(client: RestClient, location: ControllerLocation) -> tuple[str, str] | None:
-    """Return the text of the installed controller's Prometheus rules and their ConfigMap, or None. Raises ApiError."""
-    for pod in await _list_pods(client, location.lease_namespace):
-        namespace = pod.metadata.namespace
-        found = _RULES_FILE.search(_get_command_line(pod))
-        for volume in pod.spec.volumes:
-            if found and volume.name == found[1] and volume.config_map:
-                path = path_of("api", "v1", "namespaces", namespace, "configmaps", volume.config_map.name)
-                config_map = decode_response(await client.get(path, RequestClass.DISCOVERY), ConfigMap, RESPONSE)
-                return (config_map.data or {}).get(found[2], ""), f"ConfigMap {namespace}/{volume.config_map.name}"
-    return None
 
 
 async def _find_shard_port(client: RestClient, main: ControllerLocation, shard: Shard) -> PodPort | str:

@@ -58,7 +58,7 @@ class EvidenceCache:
             self._snapshot = None
         if self._task is None and (self._snapshot is None or age_ns >= _REFRESH_AGE_NS):
             self._task = asyncio.create_task(self._refresh(hpas))
-            # The page of a recording is built only once, and its evidence needs no requests.
+            # Without a client, there is no API server that could be slow.
             await asyncio.wait([self._task], timeout=_WAIT_S if self._client else None)
         return self._snapshot
 

@@ -57,7 +57,7 @@ class ControllerStatus(msgspec.Struct, frozen=True, rename="camel"):
     """The origin of the data.
 
     Attributes:
-        role: A label such as `Leader`, `Standby`, `Shadow`, `Unreachable` or `Recording`.
+        role: A label such as `Leader`, `Standby`, `Shadow` or `Unreachable`.
         notes: The reasons that data is missing or stale.
         comparisons, agreements: The decisions compared with another controller, and the number that matched.
     """

@@ -4,17 +4,18 @@ import asyncio
 import mimetypes
 from collections.abc import Awaitable, Callable
 from functools import partial
+from importlib import resources
 from typing import Any, Final
 from urllib.parse import unquote, urlencode
 
+import jinja2
 import msgspec
 from aiohttp import web
 from aiohttp.typedefs import Handler
 from msgspec.structs import replace
 
 from controller.server.responses import error_response, json_response
-from controller.tools.charts.figures import TimelineEvent, build_timeline_figure, find_events
-from controller.tools.charts.report import build_environment, read_asset
+from controller.tools.dashboard.figures import TimelineEvent, build_timeline_figure, find_events
 from controller.tools.dashboard.model import (
     DETAIL_PATH,
     OVERVIEW_PATH,
@@ -33,10 +34,12 @@ from controller.util.text import printable
 from controller.util.version import __version__
 
 _PACKAGE: Final = "controller.tools.dashboard"
+_STATIC_FILES: Final = ("charts.js", "dashboard.css", "dashboard.js", "icon.svg", "theme.css")
 _ASSETS: Final = {
-    **dict.fromkeys(("theme.css", "charts.js", "plotly.min.js"), "controller.tools.charts"),
-    **dict.fromkeys(("dashboard.css", "dashboard.js", "icon.svg"), _PACKAGE),
+    **{name: (_PACKAGE, f"static/{name}") for name in _STATIC_FILES},
+    "plotly.min.js": ("plotly", "package_data/plotly.min.js"),
 }
+"""The package and path of each file that is served."""
 _ERRORS: Final[dict[type[Exception], tuple[int, str]]] = {
     msgspec.ValidationError: (400, "Invalid URL"),
     HpaNotFoundError: (404, "Not found"),
@@ -104,7 +107,8 @@ async def _serve_asset(request: web.Request) -> web.StreamResponse:
     name = request.match_info["name"]
     if name not in _ASSETS:
         return error_response(404, "file not found")
-    text = await asyncio.to_thread(read_asset, name, _ASSETS[name])
+    package, path = _ASSETS[name]
+    text = await asyncio.to_thread(resources.files(package).joinpath(path).read_text, encoding="utf-8")
     return web.Response(
         text=text, content_type=mimetypes.guess_type(name)[0], headers={"Cache-Control": "max-age=3600"}
     )
@@ -133,7 +137,15 @@ def _draw_sparkline(counts: tuple[int, ...]) -> str:
     return f"M0 {20 - 20 * counts[0] / top:.1f}{''.join(steps)}H{len(counts)}"
 
 
-_templates = build_environment(_PACKAGE)
+_templates = jinja2.Environment(
+    loader=jinja2.PackageLoader(_PACKAGE),
+    autoescape=True,
+    auto_reload=False,
+    undefined=jinja2.StrictUndefined,
+    trim_blocks=True,
+    lstrip_blocks=True,
+)
+_templates.policies["json.dumps_kwargs"] = {"separators": (",", ":")}
 _templates.globals.update(
     version=__version__,
     link=format_query,

@@ -147,7 +147,7 @@ class Timeline:
         selected_ms: int | None = latest_ms
         if query.at:
             try:
-                # Links hold exact milliseconds, which have any number of digits in a recording or an Event.
+                # Links hold exact milliseconds, which have any number of digits in an Event.
                 is_link = query.at in map(str, times_ms)
                 moment = Moment(int(query.at)) if is_link else parse_moment(query.at, now_ms, find_zone(query.tz))
             except ValueError as error:
@@ -227,7 +227,6 @@ class LocalSource:
         get_duplicates: Returns the keys of HPAs that a second installation also scales.
         client: Reads pod templates for the diagnosis and Events for the history, if set.
         from_apis: The metric families that the controller reads only from the metrics APIs.
-        syncs_max: The longest timeline.
     """
 
     autoscalers: Store[HorizontalPodAutoscaler]
@@ -239,7 +238,6 @@ class LocalSource:
     get_duplicates: Callable[[], Collection[str]] = tuple
     client: RestClient | None = None
     from_apis: Sequence[str] = ()
-    syncs_max: int = SYNCS_MAX
 
     def __post_init__(self) -> None:
         self._index: HpaIndex | None = None
@@ -294,7 +292,7 @@ class LocalSource:
         findings = [replace(item, hpas=()) for item in index.findings_by_key.get(key, ())]
         detail = Detail([replace(status, notes=status.notes + self._notes)], self._build_row(hpa, index), findings)
         async with self._timeline_lock:
-            history = HpaHistory(self.sync_log, key, *await self._get_events(hpa), self.syncs_max)
+            history = HpaHistory(self.sync_log, key, *await self._get_events(hpa), SYNCS_MAX)
             if history.syncs:
                 history.syncs[-1] = await self.sync_log.add_evidence(history.syncs[-1])
             workload = await self._get_workload(key, history.syncs[-1]) if history.syncs else Workload()

@@ -10,12 +10,12 @@ from statistics import geometric_mean
 from msgspec.structs import replace
 
 from controller.api.extensions import Extensions
-from controller.tools.simulation.curve import DAY_NS, parse_history
-from controller.tools.simulation.loop import Simulation, SummaryBuilder
-from controller.tools.simulation.model import Demand, WorkloadModel
 from controller.util.timestamps import NANOSECONDS
 from tests.benchmarks.quality.stock import REPLICAS_MAX, REPLICAS_MIN, Score, StockModel, compute_quality
 from tests.support.builders import cpu, hpa
+from tests.support.simulation.curve import DAY_NS, parse_history
+from tests.support.simulation.loop import Simulation, SummaryBuilder
+from tests.support.simulation.model import Demand, WorkloadModel
 
 WEEK_NS = 7 * DAY_NS
 WARM_UP_NS = DAY_NS // 6

@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from controller.tools.simulation.model import WorkloadModel
 from controller.util.timestamps import NANOSECONDS
+from tests.support.simulation.model import WorkloadModel
 
 REPLICAS_MIN, REPLICAS_MAX = 2, 200
 UNSERVED_MIN = 1e-4

@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from controller.api.gates import DEFAULT_VERSION
-from controller.tools.recording.lines import find
 from controller.util.flags import count
 from tests.conformance.reference.manifests import generate_manifest, load_manifests
 from tests.conformance.reference.program import (
@@ -31,7 +30,8 @@ from tests.conformance.reference.program import (
 from tests.conformance.reference.rule_texts import diff_rule, generate_rule
 from tests.conformance.reference.worlds import generate_world
 from tests.support.cluster.programs import ProgramError
-from tests.support.recordings.checks import check_file
+from tests.support.recordings.compare import check_file
+from tests.support.recordings.lines import find
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -8,7 +8,7 @@ import random
 from typing import TYPE_CHECKING, Any, Final
 
 from controller.tools.manifest.admission import BEHAVIOR_ANNOTATION, METRICS_ANNOTATION
-from tests.support.recordings.v1 import RECORDINGS_DIR
+from tests.support.recordings.data import RECORDINGS_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

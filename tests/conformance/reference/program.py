@@ -14,9 +14,9 @@ from controller.api.gates import DEFAULT_VERSION, resolve_gates
 from controller.tools.manifest.admission import Admission, admit
 from controller.tools.manifest.load import Document, parse_documents
 from controller.tools.manifest.tree import format_path
-from controller.tools.recording.lines import read_lines
 from tests.support.cluster.programs import find_program, pinned_tools
-from tests.support.recordings.v1 import paths
+from tests.support.recordings.data import paths
+from tests.support.recordings.lines import read_lines
 from tests.unit.tools.lint.manifests import without_empty
 
 if TYPE_CHECKING:

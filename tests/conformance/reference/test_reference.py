@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from controller.tools.recording.lines import find
 from tests.conformance.reference.manifests import generate_manifest, load_manifests
 from tests.conformance.reference.program import (
     PROGRAM,
@@ -22,7 +21,8 @@ from tests.conformance.reference.program import (
 )
 from tests.conformance.reference.worlds import generate_world, without_outcome
 from tests.support.cluster.programs import pinned_tools
-from tests.support.recordings.checks import check_file
+from tests.support.recordings.compare import check_file
+from tests.support.recordings.lines import find
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -1,4 +1,4 @@
-"""The dashboard and the reports in headless Chromium."""
+"""The dashboard in headless Chromium."""
 
 import re
 from collections.abc import AsyncIterator
@@ -13,9 +13,11 @@ import yaml
 from playwright.async_api import Browser, ConsoleMessage, Page, expect
 from yarl import URL
 
-from controller.cli.main import main
+from controller.server.auth import protect_routes
+from controller.tools.dashboard.routes import build_dashboard_routes
 from tests.support.browser import launch_browser, run_dashboard
-from tests.support.recordings.markup import MARKUP, write_markup_recording
+from tests.support.dashboard import MARKUP, build_markup_source
+from tests.support.introspection import listen
 
 TIMEOUT_MS = 120_000
 expect.set_options(timeout=TIMEOUT_MS)
@@ -125,12 +127,10 @@ async def test_shadow_runs_without_installed_controller(page: Page, lab: tuple[s
         await expect(page.locator("#decision .notice")).to_contain_text(re.compile("Not applied.*shadow"))
 
 
-async def test_markup_is_shown_as_text(page: Page, tmp_path: Path) -> None:
-    recording, report = write_markup_recording(tmp_path / "web.jsonl"), tmp_path / "report.html"
-    assert main(["replay", str(recording), f"--report={report}"]) == 0
-    async with run_dashboard(tmp_path / "log", "dashboard", str(recording)) as url:
-        for address, part in ((url, "#hpas"), (f"{url}hpa/default/web", ".chart"), (report.as_uri(), ".chart")):
-            await page.goto(address)
+async def test_markup_is_shown_as_text(page: Page) -> None:
+    async with listen(protect_routes(build_dashboard_routes(build_markup_source()))) as port:
+        for path, part in (("/", "#hpas"), ("/hpa/default/web", ".chart")):
+            await page.goto(f"http://127.0.0.1:{port}{path}")
             await expect(page.locator(part)).to_contain_text(MARKUP)
             await expect(page.locator("main img, .chart a, [href='/injected']")).to_have_count(0)
 

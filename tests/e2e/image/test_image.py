@@ -26,7 +26,6 @@ ACCOUNT = "in-the-image"
 # Avoid /var/run: it is an absolute symlink that would resolve on the host.
 SERVICE_ACCOUNT = "run/secrets/kubernetes.io/serviceaccount"
 WRITABLE_MNT = 'mount -t tmpfs -o mode=1777 none "$1/mnt"'
-RECORDING = steps.ROOT / "tests/unit/tools/recording/testdata/lab-0.1.jsonl.gz"
 PLOTLY_BANNER = "* plotly.js v"
 
 
@@ -103,13 +102,6 @@ async def test_image_has_only_the_script_of_plotly(image: Image) -> None:
     assert not [*packages.glob("_plotly*"), *packages.glob("narwhals*")]
 
 
-async def test_html_report_embeds_plotly(image: Image) -> None:
-    prepare = f'{WRITABLE_MNT}; install --mode=444 {RECORDING} "$1/mnt/lab.jsonl.gz"'
-    script = "cd /mnt && hpa-controller replay lab.jsonl.gz --report=report.html >/dev/null && cat report.html"
-    result = await run_process(*image.command("sh", "-c", script, prepare=prepare))
-    assert PLOTLY_BANNER in result.checked_output()
-
-
 async def test_dashboard_of_lab_serves_plotly(image: Image) -> None:
     command = image.command("hpa-controller", "lab", "--duration=2m", prepare=WRITABLE_MNT, TMPDIR="/mnt")
     process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
@@ -145,15 +137,12 @@ async def test_controller_runs_with_in_cluster_credentials(
     mounted = f'"$1/{SERVICE_ACCOUNT}"'
     mount = f"mkdir -p {mounted}; mount -t tmpfs -o mode=755 none {mounted}"
     files = f"cp {tmp_path}/* {mounted}; chmod 444 {mounted}/*"
-    # The test harness always passes --record, which needs a writable volume.
-    prepare = f"{mount}; {files}; {WRITABLE_MNT}"
+    prepare = f"{mount}; {files}"
     host, port = control_plane.url.removeprefix("https://").split(":")
     program, _ = image.stage.command
     command = image.command(program, prepare=prepare, KUBERNETES_SERVICE_HOST=host, KUBERNETES_SERVICE_PORT=port)
     user = f"system:serviceaccount:{roles.LEASE_NAMESPACE}:{ACCOUNT}"
-    start = ControllerProcess.start(
-        control_plane, ACCOUNT, "--kubeconfig=", "--record=/mnt", program=command, user=user
-    )
+    start = ControllerProcess.start(control_plane, ACCOUNT, "--kubeconfig=", program=command, user=user)
     async with start as controller:
 
         async def is_leader() -> bool:

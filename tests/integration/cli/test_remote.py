@@ -99,10 +99,9 @@ def test_freeze_fails_if_only_an_expired_lease_is_left(cluster: FakeCluster) -> 
     assert "found no running controller" in result.errors
 
 
-@pytest.mark.parametrize("command", ["explain", "record"])
-def test_forbidden_port_forward_names_permission(cluster: FakeCluster, command: str) -> None:
+def test_forbidden_port_forward_names_permission(cluster: FakeCluster) -> None:
     cluster.responses["/portforward"] = 403
-    run_cli(command, "shop/web", cluster.flag(), "--lease-namespace=kube-system").assert_error(3, "pods/portforward")
+    run_cli("explain", "shop/web", cluster.flag(), "--lease-namespace=kube-system").assert_error(3, "pods/portforward")
 
 
 def test_port_forward_sends_impersonation_groups(cluster: FakeCluster) -> None:
@@ -136,7 +135,7 @@ def test_failed_exec_plugin_is_a_configuration_error(cluster: FakeCluster, comma
     run_cli(command, cluster.flag(user={"exec": plugin})).assert_error(2, "/no/plugin")
 
 
-@pytest.mark.parametrize("command", [["top"], ["modes"], ["doctor"], ["record", "web"]])
+@pytest.mark.parametrize("command", [["top"], ["modes"], ["doctor"]])
 def test_missing_kubeconfig(command: list[str]) -> None:
     run_cli(*command, "--kubeconfig=/no/kubeconfig").assert_error(2, "/no/kubeconfig")
 

@@ -10,12 +10,13 @@ from typing import Any
 
 import structlog
 
+from controller.algorithm.record import SyncRecord
 from controller.api.status import Condition
 from lab.cli.activity import Activity
 from lab.cli.runner import build_manager, build_options
 from lab.lab import Lab
 from lab.scenario import Scenario
-from tests.support.recordings.checks import check_recordings, check_unchanged
+from tests.support.sync_observer import check_history_is_kept, check_replay
 
 _TIMEOUT_S = 900
 _SPEED = 40
@@ -27,7 +28,6 @@ class Harness:
     lab: Lab
     activity: Activity
     logs: list[Any]
-    recordings: Path
 
     def replicas(self) -> dict[str, int]:
         return {view.name: view.replicas for view in self.lab.snapshot()}
@@ -52,20 +52,20 @@ class Harness:
 
 @contextlib.asynccontextmanager
 async def start_lab(scenario: Scenario, *flags: str, faults: Sequence[str] = ()) -> AsyncIterator[Harness]:
-    """Run a lab with a controller. On exit, check that its recordings replay to the same decisions."""
+    """Run a lab with a controller. On exit, check that its decisions follow from their inputs and the earlier syncs."""
     loop = asyncio.get_running_loop()
     with (
         tempfile.TemporaryDirectory() as directory,
         structlog.testing.capture_logs(processors=[lambda _, __, event: {**event, "at_s": loop.time()}]) as logs,
     ):
-        recordings = Path(directory) / "recordings"
-        options = build_options(scenario, (f"--record={recordings}", *flags))
+        syncs: list[SyncRecord] = []
+        options = build_options(scenario, flags)
         activity, stop = Activity(options.sync_period_s), asyncio.Event()
         async with Lab(scenario, Path(directory), speed=_SPEED, faults=faults, listener=activity.on_event) as lab:
-            controller = asyncio.create_task(build_manager(lab, options, activity).run(stop))
+            controller = asyncio.create_task(build_manager(lab, options, activity, syncs.append).run(stop))
             simulation = asyncio.create_task(lab.run())
             try:
-                yield Harness(lab, activity, logs, recordings)
+                yield Harness(lab, activity, logs)
                 assert not controller.done()
                 assert not lab.server.responses[500], "the lab has a bug"
             finally:
@@ -74,5 +74,5 @@ async def start_lab(scenario: Scenario, *flags: str, faults: Sequence[str] = ())
                 await asyncio.wait_for(controller, _TIMEOUT_S)
                 with contextlib.suppress(asyncio.CancelledError):
                     await simulation
-        assert check_recordings(recordings) == activity.syncs.total() > 0
-        check_unchanged(recordings)
+        assert check_replay(syncs) == activity.syncs.total() > 0
+        check_history_is_kept(syncs)

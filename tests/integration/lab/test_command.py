@@ -202,6 +202,9 @@ def test_process_exits_cleanly_on_sigterm_despite_full_log_disk(tmp_path: Path) 
         ("-f app.yaml --emulated-version=1.36", "spec.minReplicas"),
         ("--emulated-version=1.20", "1.38"),
         ("--log-file=gone/log", "no such directory: gone"),
+        ("-f app.yaml --log-file ./app.yaml", "would overwrite"),
+        ("-f . --log-file app.yaml", "would overwrite"),
+        ("--log-file=app.yaml -- --prometheus-rules=app.yaml", "would overwrite"),
         ("--speed=0", "--speed"),
         ("--duration=soon", "--duration"),
         ("--fault=gremlins", "gremlins"),
@@ -210,7 +213,6 @@ def test_process_exits_cleanly_on_sigterm_despite_full_log_disk(tmp_path: Path) 
         ("-- --horizontal-pod-autoscaler-tolerance=x", "tolerance"),
         ("-- --prometheus-rules=gone.yaml", "gone.yaml"),
         ("-- --master=https://127.0.0.1:1", "--master"),
-        ("-- --record=app.yaml", "--record"),
     ],
 )
 def test_bad_input_exits_2_with_short_error(arguments: str, message: str) -> None:

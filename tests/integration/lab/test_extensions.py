@@ -1,19 +1,20 @@
-"""The safeguards and controls through the production wiring. The harness also replays every recorded sync."""
+"""The safeguards and controls through the production wiring. The harness also replays every sync."""
 
 import asyncio
-import time
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
-from controller.tools.recording.replay import group_recordings
-from controller.tools.variants import AS_RECORDED, Variant
+from controller.api.extensions import parse_safeguards
 from lab.scenario import load_scenario
 from tests.integration.lab.harness import Harness, start_lab
 from tests.integration.lab.scenarios import CPU, build_scenario, reference
 from tests.support.cli import run_cli
 from tests.support.lab.clock import run_in_virtual_time
 from tests.support.lab.objects import hpa
+from tests.support.recordings.format import Recording
+from tests.support.recordings.replay import build_settings, replay
 
 CASES = Path(__file__).parents[2] / "data" / "cases"
 
@@ -49,28 +50,19 @@ def test_safeguard_prevents_the_rescale(case: str, name: str, safeguard: str, du
     run_in_virtual_time(main)
 
 
-def test_what_if_keeps_replicas_after_an_outage() -> None:
+def test_outage_safeguard_keeps_replicas_after_an_outage() -> None:
     path = CASES / "outage-then-zero" / "recording.jsonl"
-    (open_source,) = group_recordings([path])
-    frames = open_source().frames((AS_RECORDED, Variant("all", ("safeguards=all",))))
-    assert [frame.syncs[1].decision.desired for frame in frames if frame.syncs[0].decision.desired == 1] == [16]
-    for flag in ("--set=safeguards=all", "--variant=safeguards=rollout,outage"):
-        assert run_cli("replay", path, flag).code == 0
+    recording = Recording(path)
+    settings = replace(build_settings(recording.header), safeguards=parse_safeguards("all"))
+    frames = zip(replay(Recording(path)), replay(recording, settings), strict=True)
+    assert [guarded.decision.desired for plain, guarded in frames if plain.decision.desired == 1] == [16]
 
 
-def test_what_if_ignores_foreign_pods_without_a_replica_set_watch() -> None:
+def test_replica_sets_are_not_read_without_owned_pods() -> None:
     async def main() -> None:
         async with start_lab(load_scenario(CASES / "foreign-pods-drive-to-max" / "scenario.yaml")) as harness:
             await harness.wait_for_replicas(web=10)
-            await asyncio.sleep(30)
             assert not harness.lab.server.requests["replicasets.apps"]
-            for _ in range(600):  # The recorder's thread flushes by the real clock.
-                (open_source,) = group_recordings(sorted(harness.recordings.rglob("*.jsonl*")))
-                frames = open_source().frames((AS_RECORDED, Variant("all", ("safeguards=all",))))
-                if rescales := [frame for frame in frames if frame.syncs[0].decision.rescales]:
-                    break
-                await asyncio.to_thread(time.sleep, 0.1)
-            assert rescales[0].syncs[1].decision.desired == 1
 
     run_in_virtual_time(main)
 

@@ -1,10 +1,8 @@
-"""The legacy algorithm through the production wiring. The harness also replays every recorded sync."""
+"""The legacy algorithm through the production wiring. The harness also replays every sync."""
 
 import asyncio
 from pathlib import Path
 
-from controller.tools.recording.replay import group_recordings
-from controller.tools.variants import Variant
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.scenarios import CPU, build_scenario
 from tests.support.cli import run_cli
@@ -30,16 +28,3 @@ def test_scale_up_limit_and_forbidden_window() -> None:
             assert 180 < second["at_s"] - first["at_s"] < 210
 
     run_in_virtual_time(main)
-
-
-def test_variant_in_simulate() -> None:
-    command = "simulate", "-f", CASES / "startup-cpu-runaway" / "scenario.yaml", "--load=0.7@0s,0.7@1m,3@1m"
-    assert "forbidden window" in run_cli(*command, "--set=algorithm=legacy").output
-    assert run_cli(*command, "--variant=algorithm=legacy").code == 0
-    run_cli(*command, "--variant=algorithm=old").assert_error(2, "standard or legacy")
-
-
-def test_variant_in_replay() -> None:
-    (open_source,) = group_recordings([CASES / "outage-then-zero" / "recording.jsonl"])
-    frames = open_source().frames((Variant("legacy", ("algorithm=legacy",)),))
-    assert "FailedGetCustomMetrics" in {event.reason for frame in frames for event in frame.syncs[0].decision.events}

@@ -16,38 +16,34 @@ from msgspec.structs import replace
 from controller.api.observed import ReadFailure
 from controller.server.auth import protect_routes
 from controller.tools.addon import Introspection
-from controller.tools.charts.figures import find_events
 from controller.tools.client.client import ShardedClient, connect_cluster, connect_controller
 from controller.tools.client.dashboard import RemoteSource
 from controller.tools.client.options import ControllerLocation
+from controller.tools.dashboard.figures import find_events
 from controller.tools.dashboard.model import DataSource, DetailQuery, HpaNotFoundError, OverviewQuery, UnavailableError
-from controller.tools.dashboard.recordings import load_recordings
 from controller.tools.dashboard.routes import build_dashboard_routes
 from controller.tools.summary import Point
 from tests.integration.cli.fakes import FakeCluster
 from tests.support.builders import observation, scale, usage
-from tests.support.cli import run_cli
 from tests.support.control_loop.stub_cluster import StubCluster
+from tests.support.dashboard import CPU, MARKUP, build_markup_source, build_source, rising_and_falling, run_syncs
 from tests.support.introspection import listen
-from tests.support.recordings.markup import MARKUP, write_markup_recording
-from tests.support.recordings.v2 import CPU, header, rising_and_falling, ticks
 
 FLEET = {"bank/api": 3, "bank/web": 5, "shop/api": 4, "shop/broken": 2, "shop/web": 1}
 """Replicas by HPA."""
 
 
-def load_fleet(directory: Path, prefix: str = "") -> DataSource:
-    lines = [header(CPU)]
+def load_fleet(prefix: str = "") -> DataSource:
+    syncs = []
     for key, replicas in FLEET.items():
         if key.startswith(prefix):
             namespace, name = key.split("/")
             spec = replace(CPU.spec, target=replace(CPU.spec.target, name=name))
             reading = ReadFailure("it is down") if name == "broken" else usage(*[500] * replicas)
-            lines += ticks(
+            syncs += run_syncs(
                 replace(CPU, namespace=namespace, name=name, spec=spec), [observation(scale(replicas), reading)]
             )
-    (directory / "fleet.jsonl").write_bytes(b"".join(lines))
-    return load_recordings([directory / "fleet.jsonl"])
+    return build_source(syncs)
 
 
 @asynccontextmanager
@@ -70,8 +66,8 @@ async def serve(source: DataSource) -> AsyncIterator[aiohttp.ClientSession]:
         ("namespace=ban", []),
     ],
 )
-async def test_overview_filters_sorts_and_pages(tmp_path: Path, query: str, keys: list[str]) -> None:
-    async with serve(load_fleet(tmp_path)) as http, http.get(f"/?{query}", raise_for_status=True) as response:
+async def test_overview_filters_sorts_and_pages(query: str, keys: list[str]) -> None:
+    async with serve(load_fleet()) as http, http.get(f"/?{query}", raise_for_status=True) as response:
         page = await response.text()
     assert re.findall('id="hpa-(.*?)"', page) == keys
     assert ("it is down" in page) == ("shop/broken" in keys or "offset" in query)
@@ -90,24 +86,23 @@ async def test_overview_filters_sorts_and_pages(tmp_path: Path, query: str, keys
         ("/static/..%2Froutes.py", 404, "not found"),
     ],
 )
-async def test_bad_url_is_explained(tmp_path: Path, path: str, status: int, text: str) -> None:
-    async with serve(load_fleet(tmp_path)) as http, http.get(path) as response:
+async def test_bad_url_is_explained(path: str, status: int, text: str) -> None:
+    async with serve(load_fleet()) as http, http.get(path) as response:
         assert response.status == status
         assert text in await response.text()
 
 
 @pytest.mark.parametrize("path", ["/", "/hpa/default/web", f"/?q={MARKUP}&namespace={MARKUP}"])
-async def test_markup_is_escaped(tmp_path: Path, path: str) -> None:
-    source = load_recordings([write_markup_recording(tmp_path / "web.jsonl")])
+async def test_markup_is_escaped(path: str) -> None:
+    source = build_markup_source()
     async with serve(source) as http, http.get(path) as response:
         page = await response.text()
     assert MARKUP in html.unescape(page)
     assert "<img src=/injected" not in page
 
 
-async def test_each_point_is_explained_by_its_own_sync(tmp_path: Path) -> None:
-    (tmp_path / "web.jsonl").write_bytes(b"".join((header(CPU), *rising_and_falling())))
-    source = load_recordings([tmp_path])
+async def test_each_point_is_explained_by_its_own_sync() -> None:
+    source = build_source(rising_and_falling())
     points = (await source.get_detail(CPU.key, DetailQuery())).points
     assert [point.desired for point in points] == [2, 3, 4, 4, 4, 4, 4, 2]
     detail = await source.get_detail(CPU.key, DetailQuery(str(points[1].at_ms), minutes=1))
@@ -117,11 +112,10 @@ async def test_each_point_is_explained_by_its_own_sync(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("at", ["17:30", "17:30:15", "2026-01-31 17:30", "12:00:15Z", "1769860815"])
-async def test_time_is_read_and_shown_in_browser_zone(tmp_path: Path, at: str) -> None:
-    (tmp_path / "web.jsonl").write_bytes(b"".join((header(CPU), *rising_and_falling()[:2])))
+async def test_time_is_read_and_shown_in_browser_zone(at: str) -> None:
     cookie = {"Cookie": "hpa-controller-tz=Asia%2FKolkata"}
     async with (
-        serve(load_recordings([tmp_path])) as http,
+        serve(build_source(rising_and_falling()[:2])) as http,
         http.get(f"/hpa/{CPU.key}", params={"at": at}, headers=cookie) as response,
     ):
         page = await response.text()
@@ -191,7 +185,7 @@ async def test_slow_evidence_does_not_delay_overview(monkeypatch: pytest.MonkeyP
 
 
 async def test_remote_source_uses_port_forward(tmp_path: Path) -> None:
-    local, cluster = load_fleet(tmp_path), FakeCluster(tmp_path)
+    local, cluster = load_fleet(), FakeCluster(tmp_path)
     async with cluster.serve(), listen(protect_routes(build_dashboard_routes(local))) as port:
         remote = RemoteSource(partial(connect_controller, ControllerLocation(kubeconfig=cluster.flag().split("=")[1])))
         with pytest.raises(UnavailableError):
@@ -208,15 +202,10 @@ async def test_shards_are_merged_and_missing_shard_is_reported(tmp_path: Path) -
     async with cluster.serve(), AsyncExitStack() as stack:
         enter = stack.enter_async_context
         connection, _ = await enter(connect_cluster(ControllerLocation(kubeconfig=cluster.flag().split("=")[1])))
-        ports = [await enter(listen(build_dashboard_routes(load_fleet(tmp_path, name)))) for name in ("bank", "shop")]
+        ports = [await enter(listen(build_dashboard_routes(load_fleet(name)))) for name in ("bank", "shop")]
         shards = [await enter(connect_controller(ControllerLocation(f"127.0.0.1:{port}"))) for port in (*ports, 1)]
         remote = RemoteSource(lambda: nullcontext(ShardedClient(connection, shards)))
         for query in (OverviewQuery(sort="replicas", offset=1, limit=2), OverviewQuery(order="reverse", limit=3)):
-            merged, whole = await remote.get_overview(query), await load_fleet(tmp_path).get_overview(query)
+            merged, whole = await remote.get_overview(query), await load_fleet().get_overview(query)
             assert replace(merged, controllers=whole.controllers) == whole
             assert "some HPAs are missing" in merged.controllers[-1].notes[0]
-
-
-def test_unreadable_recording_is_a_usage_error(tmp_path: Path) -> None:
-    (tmp_path / "bad.jsonl").write_text("not json\n")
-    run_cli("dashboard", tmp_path / "bad.jsonl").assert_error(2, "bad.jsonl")

@@ -2,12 +2,10 @@
 
 import pkgutil
 import re
-import shlex
 from pathlib import Path
 
 import pytest
 
-from controller.cli.main import main
 from controller.tools.diagnosis.codes import Code
 from tests.conformance.side_by_side.broken.builds import BUILDS
 from tests.conformance.side_by_side.findings import COMMAND, parse_broken_builds, parse_steps, parse_verdicts
@@ -73,16 +71,6 @@ def test_plugin_guide_shows_example_code() -> None:
 def test_prometheus_guide_shows_values_of_demo() -> None:
     _, _, values = (ROOT / "examples" / "demo" / "values.yaml").read_text().partition("\n")
     assert f"```yaml\n{values}```" in read_page("guides/prometheus.md")
-
-
-def test_simulate_guide_shows_actual_output(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    (tmp_path / "web.yaml").write_text(find_code_block("guides/simulate.md", "yaml"))
-    command, _, output = find_code_block("guides/simulate.md", "console").partition("\n")
-    monkeypatch.chdir(tmp_path)
-    assert main(shlex.split(command.removeprefix("$ hpa-controller "))) == 0
-    assert capsys.readouterr().out == output
 
 
 def test_side_by_side_steps_last_at_least_three_periods() -> None:

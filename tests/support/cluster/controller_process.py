@@ -1,4 +1,4 @@
-"""Run the installed hpa-controller as a subprocess and inspect its logs, endpoints and API requests."""
+"""Run hpa-controller as a subprocess and inspect its logs, endpoints and API requests."""
 
 from __future__ import annotations
 
@@ -13,19 +13,21 @@ from typing import TYPE_CHECKING, Any, Self
 import aiohttp
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.support import sync_observer
 from tests.support.cluster.api_client import CONNECTION_ERRORS
 from tests.support.cluster.audit_rules import AuditedRequest, check_rules, list_requests
 from tests.support.cluster.roles import CONTROLLERS, LEASE_NAMESPACE
 from tests.support.cluster.server_process import ServerError, ServerProcess
 from tests.support.cluster.waiting import wait_until
-from tests.support.recordings.checks import check_recordings
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping, Sequence
+    from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
+    from controller.algorithm.record import SyncRecord
     from tests.support.cluster.control_plane import ControlPlane
 
 PROGRAM = Path(sys.executable).with_name("hpa-controller")
+_OBSERVED_PROGRAM = (sys.executable, "-P", sync_observer.__file__)
 STOP_TIMEOUT_S = 20.0
 
 # Remove delays that tests would have to wait for. A test's own flags come later and override these.
@@ -57,13 +59,13 @@ class ControllerProcess:
 
     Attributes:
         user: The controller's username in the audit log.
-        recordings: The directory passed to `--record`.
+        syncs_directory: The directory in which `sync_observer` saves the syncs.
     """
 
     def __init__(self, plane: ControlPlane, user: str, process: ServerProcess) -> None:
         self.user = user
         self.process = process
-        self.recordings = get_recording_directory(plane, process.name)
+        self.syncs_directory = _get_syncs_directory(plane, process.name)
         self._plane = plane
         self._audited_from = plane.audit_log.position()
 
@@ -80,7 +82,7 @@ class ControllerProcess:
         ready: bool = True,
         program: Sequence[str | Path] = (),
     ) -> AsyncIterator[Self]:
-        """Run a controller. On exit, stop it and check its log, API requests and recordings.
+        """Run a controller. On exit, stop it and check its log, API requests and decisions.
 
         Args:
             plane: The control plane to connect to.
@@ -90,7 +92,7 @@ class ControllerProcess:
             user: The username in `kubeconfig`, if it differs from `name`.
             environment: Extra environment variables.
             ready: Whether to wait for /readyz. Otherwise, wait only until the ports are open.
-            program: The command for a modified build, whose recordings are not replayed.
+            program: The command for a modified build, whose decisions are not checked.
 
         Raises:
             ServerError: The controller failed to start or stop cleanly, or logged a traceback.
@@ -99,17 +101,15 @@ class ControllerProcess:
         if kubeconfig is None:
             kubeconfig = plane.kubeconfig_for(name, [CONTROLLERS])
         command: list[str | Path] = [
-            *(program or (PROGRAM,)),
+            *(program or _OBSERVED_PROGRAM),
             "run",
             f"--kubeconfig={kubeconfig}",
             f"--leader-elect-resource-name={name}",
             *_FLAGS,
-            f"--record={get_recording_directory(plane, name)}",
             *flags,
         ]
-        process = ServerProcess(
-            name, command, plane.files.logs / f"{name}.log", {**_ENVIRONMENT, **(environment or {})}
-        )
+        variables = {**_ENVIRONMENT, sync_observer.DIRECTORY_VARIABLE: str(_get_syncs_directory(plane, name))}
+        process = ServerProcess(name, command, plane.files.logs / f"{name}.log", {**variables, **(environment or {})})
         controller = cls(plane, user or name, process)
         process.start()
         try:
@@ -122,7 +122,7 @@ class ControllerProcess:
             controller.check_log()
             check_rules(controller.requests())
             if not program:
-                check_recordings(controller.recordings)
+                sync_observer.check_replay(controller.read_syncs())
         finally:
             process.kill()
 
@@ -142,6 +142,10 @@ class ControllerProcess:
     def requests(self, start: int = 0) -> list[AuditedRequest]:
         """Return the controller's API requests from an audit log offset, oldest first."""
         return list_requests(self._plane, self.user, max(start, self._audited_from))
+
+    def read_syncs(self) -> Iterator[SyncRecord]:
+        """Yield the syncs so far. A modified build saves them only if it calls `run_observed`."""
+        return sync_observer.read_syncs(self.syncs_directory)
 
     def logs(self, message: str | None = None) -> list[dict[str, Any]]:
         """Return the log records, optionally filtered by message. Raise ValueError for a non-JSON line."""
@@ -265,9 +269,8 @@ class ControllerProcess:
             return response.status, await response.text()
 
 
-def get_recording_directory(plane: ControlPlane, name: str) -> Path:
-    """Return the recording directory of the named controller."""
-    return plane.files.logs / f"{name}-recordings"
+def _get_syncs_directory(plane: ControlPlane, name: str) -> Path:
+    return plane.files.logs / f"{name}-syncs"
 
 
 class Metrics:

@@ -4,12 +4,12 @@ import random
 
 import pytest
 
-from controller.tools.simulation.curve import parse_history
-from controller.tools.simulation.loop import Simulation, SummaryBuilder
-from controller.tools.simulation.model import Demand, WorkloadModel
 from controller.util.timestamps import NANOSECONDS
 from tests.benchmarks.quality.__main__ import STOCK
 from tests.benchmarks.quality.stock import StockModel
+from tests.support.simulation.curve import parse_history
+from tests.support.simulation.loop import Simulation, SummaryBuilder
+from tests.support.simulation.model import Demand, WorkloadModel
 
 HOUR_NS = 3_600 * NANOSECONDS
 

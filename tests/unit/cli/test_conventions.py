@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from controller.cli.commands.completion import NAMING_COMMANDS
-from controller.cli.flags import OUTPUT_FORMATS, output_file_or_stdout
+from controller.cli.flags import OUTPUT_FORMATS
 from controller.cli.main import COMMANDS, EXAMPLES, build_parser
 from controller.util.flags import output_file
 from tests.support.cli import run_cli
@@ -50,7 +50,7 @@ def test_shared_flags_are_uniform(command: str) -> None:
             assert callable(action.type)
             assert action.type("hpa/web") == "web"
         if "FILE" in str(action.metavar) and re.match("write|save|output", action.help or ""):
-            assert action.type in (output_file, output_file_or_stdout), name
+            assert action.type is output_file, name
 
 
 def test_help_needs_no_slow_imports() -> None:
@@ -64,45 +64,12 @@ for name in COMMANDS:
     subprocess.run([sys.executable, "-c", code], timeout=300, check=True, cwd=Path(__file__).parents[3])  # noqa: S603
 
 
-@pytest.mark.parametrize("command", ["version", "lint web.yaml", "simulate -f web.yaml --duration 30s"])
+@pytest.mark.parametrize("command", ["version", "lint web.yaml"])
 def test_yaml_equals_camel_case_json(command: str) -> None:
     as_json, as_yaml = (run_cli(*command.split(), "-o", name).output for name in ("json", "yaml"))
     assert list(yaml.safe_load_all(as_yaml)) == json.loads("[" + as_json.replace("}\n{", "},{") + "]") != []
     assert not as_yaml.startswith("{")
     assert not re.findall(r'"\w+_\w+":', as_json)
-
-
-@pytest.mark.parametrize(
-    "command",
-    [
-        "simulate -f web.yaml --report ./web.yaml",
-        "simulate -f web.yaml --report link.html",
-        "simulate -f . --report web.yaml",
-        "simulate -f other.yaml --variant tolerance=0.2,hpa=web.yaml --report web.yaml",
-        "simulate -f other.yaml --load cpu=@web.yaml --report web.yaml",
-        "replay web.yaml --report web.yaml",
-        "record web --kubeconfig web.yaml --output-file web.yaml",
-        "lab -f web.yaml --log-file web.yaml --duration 1s",
-    ],
-)
-def test_input_is_never_overwritten(command: str) -> None:
-    Path("link.html").symlink_to("web.yaml")
-    run_cli(*command.split()).assert_error(2, "would overwrite")
-    assert json.loads(Path("web.yaml").read_text()) == v2()
-
-
-def test_simulate_applies_manifests_in_order() -> None:
-    Path("overlays/prod").mkdir(parents=True)
-    Path("overlays/prod/web.json").write_text(json.dumps(v2({"spec.minReplicas": 7})))
-    result = run_cli("simulate", "-f=web.yaml", "-f=overlays", "-R", "--load=1", "--duration=30s", "-ojson")
-    result.assert_error(0, "replaces the one at web.yaml:1")
-    assert '"desired":7' in result.output
-
-
-def test_redirected_input_is_never_overwritten(monkeypatch: pytest.MonkeyPatch) -> None:
-    with Path("web.yaml").open() as manifest:
-        monkeypatch.setattr(sys, "stdin", manifest)
-        run_cli("simulate", "-f-", "--report=web.yaml").assert_error(2, "would overwrite")
 
 
 @pytest.mark.parametrize(("flag", "value"), [("-v=2", "info"), ("--v=4", "debug"), ("--log-level=warn", "warning")])

@@ -49,11 +49,10 @@ def test_version_and_gates_decide_if_zero_is_valid(flags: list[str], code: int, 
     assert run_cli("lint", "-f", tmp_path, *flags).code == code
 
 
-@pytest.mark.parametrize(("command", "code"), [("lint", 1), ("simulate", 2)])
-def test_unknown_field_fails(command: str, code: int, tmp_path: Path) -> None:
+def test_unknown_field_fails(tmp_path: Path) -> None:
     (tmp_path / "a.json").write_text(json.dumps(v2({"spec.minReplica": 3})))
-    result = run_cli(command, "-f", tmp_path)
-    assert result.code == code
+    result = run_cli("lint", "-f", tmp_path)
+    assert result.code == 1
     assert "did you mean minReplicas?" in result.output + result.errors
 
 

@@ -9,9 +9,8 @@ from pathlib import Path
 import pytest
 
 from controller.cli.main import main
-from controller.cli.output import SafeWriter, write_report
+from controller.cli.output import SafeWriter
 from tests.support.cli import run_with_broken_pipe
-from tests.support.full_disk import limit_file_size
 
 
 def test_broken_pipe_exits_141(capsys: pytest.CaptureFixture[str]) -> None:
@@ -53,12 +52,3 @@ def test_safe_writer_reports_first_error_only() -> None:
         writer.write("b")
     assert calls == ["error"]
     assert writer.error is not None
-
-
-def test_failed_report_removes_only_new_file(tmp_path: Path) -> None:
-    link = tmp_path / "link.html"
-    link.symlink_to("/dev/full")
-    assert write_report(link, "x") == 2
-    with limit_file_size(10_000):
-        assert write_report(tmp_path / "new.html", "x" * 20_000) == 2
-    assert list(tmp_path.iterdir()) == [link]

@@ -56,9 +56,6 @@ def test_durations_use_go_syntax(text: str, seconds: float) -> None:
         "--leader-elect-resource-name=",
         "--leader-elect-lease-duration=10.9s",
         "--feature-gates=X",
-        "--record=",
-        "--record-max-bytes=1G1",
-        "--record-max-bytes=1000k",
         "--namespaces=shop,Bank",
         "--namespaces=shop,,bank",
         "--foreign-writer-silence-periods=-1",
@@ -68,12 +65,11 @@ def test_invalid_value_names_flag(flag: str) -> None:
     run_cli("run", flag).assert_error(2, flag.partition("=")[0])
 
 
-def test_recording_is_off_by_default_and_size_limited() -> None:
-    assert parse_options().record_directory is None
-    options = parse_options("--record=records")
-    assert (options.record_directory, options.record_bytes_max) == (Path("records"), 2**30)
-    for text, bytes_max in (("5M", 5_000_000), ("1Mi", 2**20)):
-        assert parse_options(f"--record-max-bytes={text}").record_bytes_max == bytes_max
+@pytest.mark.parametrize(
+    "arguments", ["run --record=out", "run --record-max-bytes=1Gi", "record web", "replay web.jsonl", "simulate web"]
+)
+def test_removed_feature_names_its_replacement(arguments: str) -> None:
+    run_cli(*arguments.split()).assert_error(2, "removed in 0.5")
 
 
 def test_help_fits_terminal(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from controller.api.extensions import Extensions
 from controller.forecast.daily import build_plan, compute_floors
-from controller.tools.simulation.curve import MINUTE_NS
-from controller.tools.simulation.loop import Simulation
 from tests.support.builders import cpu, hpa
-from tests.support.loads import build_model, daily_peak, per_minute
+from tests.support.simulation.curve import MINUTE_NS
+from tests.support.simulation.loads import build_model, daily_peak, per_minute
+from tests.support.simulation.loop import Simulation
 
 HPA = hpa(cpu(70), replicas_max=20)
 

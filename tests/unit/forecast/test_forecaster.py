@@ -16,7 +16,7 @@ from controller.metrics.prometheus.history import LoadHistory
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.scope import UNRESTRICTED, ScopedQuery
 from controller.metrics.prometheus.server import PrometheusServer
-from controller.tools.charts.figures import build_timeline_figure
+from controller.tools.dashboard.figures import build_timeline_figure
 from controller.tools.summary import build_point
 from tests.support.control_loop.fakes import LoopClock
 from tests.support.control_loop.objects import WEB, scale
@@ -75,7 +75,7 @@ async def test_floor_precedes_peak_within_max_replicas(
         assert message in cluster.message
         assert cluster.replicas("web") == replicas
         sync = cluster.syncs["web"][-1][1]
-        figure = build_timeline_figure([build_point(0, sync.autoscaler.spec, (), sync.decision, None)], {})
+        figure = build_timeline_figure([build_point(0, sync.autoscaler.spec, (), sync.decision, None)], ())
         assert [trace["y"] for trace in figure["data"] if "floor" in trace["name"]] == [[30]]
 
 

@@ -1,1 +1,1 @@
-"""Callbacks that receive every `SyncRecord` and keep the data for endpoints, metrics and recordings."""
+"""Callbacks that receive every `SyncRecord` and keep the data for endpoints and metrics."""

@@ -11,6 +11,7 @@ from controller.algorithm.history import History
 from controller.algorithm.record import ForeignWrite, SyncInputs, SyncRecord
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.status import Status
+from controller.tools.reasons import format_reasons
 from controller.tools.shadow import (
     Difference,
     Kind,
@@ -24,7 +25,6 @@ from controller.tools.shadow import (
     have_same_inputs,
 )
 from controller.tools.summary import find_error
-from controller.tools.timeline import format_reasons
 from controller.util.timestamps import NANOSECONDS, format_rfc3339_ms
 
 DISAGREEMENTS_MAX: Final = 200

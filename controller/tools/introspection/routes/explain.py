@@ -25,7 +25,7 @@ from controller.tools.explain.response import (
 from controller.tools.introspection.history import NO_CLUSTER, HistoryQuery, HpaHistory
 from controller.tools.introspection.observers.sync_log import CompressedSync, LoggedSync, SyncLog
 from controller.tools.introspection.routes.common import Availability
-from controller.tools.timeline import format_reasons
+from controller.tools.reasons import format_reasons
 from controller.util.flags import parse_int_in_range
 from controller.util.timestamps import Now, format_rfc3339_ms
 from controller.util.version import __version__

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from controller.api.objects import ScaleReading
-from controller.cli.main import main
 from controller.informer.informer import Informer
 from controller.informer.scales import CachedScaleClient
 from controller.kube.leaderelection.elector import LeaderElector
@@ -27,6 +26,7 @@ from controller.util.clock import SystemClock
 from controller.util.timestamps import NANOSECONDS, Now
 from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 from tests.conformance.side_by_side.broken.builds import BUILDS
+from tests.support.sync_observer import run_observed
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -139,4 +139,4 @@ if __name__ == "__main__":
     if broken := os.environ.get("FAULTS_BROKEN"):
         BROKEN[broken]()
     _offset_wall_clock(Path(os.environ["FAULTS_CLOCK"]))
-    sys.exit(main())
+    sys.exit(run_observed())

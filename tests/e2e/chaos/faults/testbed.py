@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tests.e2e.chaos.faults import invariants, log, recorded
+from tests.e2e.chaos.faults import decisions, invariants, log
 from tests.e2e.chaos.faults.faulty_proxy import FaultyProxy
 from tests.e2e.chaos.faults.invariants import ResourceUsage, Violation
 from tests.e2e.chaos.faults.timing import NORMAL, Timing
@@ -173,7 +173,7 @@ class FaultTestbed:
         self._late.append(violation)
 
     async def violations(self) -> list[Violation]:
-        """Return all violations so far, from the audit log and the recordings."""
+        """Return all violations so far, from the audit log and the saved syncs."""
         seen, watches = self._read(self._start)
         replicas = dict.fromkeys(self.workloads.targets, REPLICAS)
         return [
@@ -183,13 +183,12 @@ class FaultTestbed:
             *invariants.check_scale_downs(seen, replicas, self.corrupt_intervals),
             *self._late,
             # Replay in a thread to keep the proxies responsive.
-            *await asyncio.to_thread(self._check_recordings),
+            *await asyncio.to_thread(self._check_decisions),
         ]
 
-    def _check_recordings(self) -> list[Violation]:
-        return [
-            violation for item in self.replicas for violation in recorded.check_directory(item.controller.recordings)
-        ]
+    def _check_decisions(self) -> list[Violation]:
+        syncs = (sync for item in self.replicas for sync in item.controller.read_syncs())
+        return list(decisions.check_decisions(syncs))
 
     def count_scale_updates(self) -> int:
         """Count the accepted scale updates."""

@@ -24,7 +24,7 @@ from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.roles import install_controller_rbac
 from tests.support.cluster.waiting import wait_until
-from tests.support.recordings.checks import check_recordings
+from tests.support.sync_observer import check_replay
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,7 +35,6 @@ _SYNCED_MAX_S = 10.0
 """Ten sync periods, which distinguishes a lost HPA from a slow machine."""
 _RETRIES = 10
 """Retries, one second apart, before an HPA counts as lost."""
-_RECORDED_MAX = "64Mi"
 _HEAP_FILE = "heap-bytes"
 _SLOW = ProxyFaults(delay_s=1.0)
 _SLOW_EVERY = 6
@@ -148,7 +147,7 @@ async def _run(arguments: argparse.Namespace) -> int:
         await install_controller_rbac(plane.admin)
         account = await controller_account(plane, "soak", proxy.url)
         # A small sync log evicts entries during most of the run.
-        flags = (f"--namespaces={workloads.namespace}", f"--record-max-bytes={_RECORDED_MAX}", "--sync-log-mib=2")
+        flags = (f"--namespaces={workloads.namespace}", "--sync-log-mib=2")
         async with ControllerProcess.start(
             plane,
             "soak",
@@ -164,7 +163,8 @@ async def _run(arguments: argparse.Namespace) -> int:
         ) as controller:
             problems = await _soak(workloads, server, proxy, controller, arguments.minutes, arguments.warm_up)
             _report(problems)
-        check_recordings(controller.recordings)
+        if not check_replay(controller.read_syncs()):
+            raise RuntimeError("the controller saved no syncs")
     return 1 if problems else 0
 
 

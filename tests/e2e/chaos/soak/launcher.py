@@ -25,13 +25,13 @@ from typing import Final
 
 import cachetools
 
-from controller.cli.main import main
 from controller.manager.manager import Manager
 from controller.reconciler.controller import HorizontalController, RequeueAfter, Result
 from controller.reconciler.handlers import EnqueueHandler
 from controller.reconciler.reporter import Reporter
 from controller.tools.introspection.observers.sync_log import SyncLog
 from controller.util.text import intern
+from tests.support.sync_observer import run_observed
 
 LEAKS: Final = {"per-hpa": (EnqueueHandler, "_on_delete", 200), "per-sync": (Reporter, "report_start", 5)}
 """The method that leaks, and the bytes per call."""
@@ -132,4 +132,4 @@ if __name__ == "__main__":
     if name := os.environ.get("SOAK_LEAK"):
         _plant_leak(*LEAKS[name])
     _measure_on_signal(Path(os.environ["SOAK_HEAP"]))
-    sys.exit(main())
+    sys.exit(run_observed())

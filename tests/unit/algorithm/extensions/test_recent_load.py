@@ -9,10 +9,10 @@ from controller.algorithm.decision import decide
 from controller.algorithm.extensions.recent_load import add_measurement, get_floor
 from controller.algorithm.history import RecentLoad
 from controller.api.spec import Autoscaler, MetricSpec
-from controller.tools.simulation.curve import MINUTE_NS
-from controller.tools.simulation.loop import Simulation, Step
 from tests.support import builders as b
-from tests.support.loads import build_model, per_minute
+from tests.support.simulation.curve import MINUTE_NS
+from tests.support.simulation.loads import build_model, per_minute
+from tests.support.simulation.loop import Simulation, Step
 
 NOISE = random.Random(1).choices([2, 3, 4, 12], k=90)  # noqa: S311
 QUEUE = b.external_metric(average_milli=1000)

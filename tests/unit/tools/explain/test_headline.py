@@ -9,8 +9,8 @@ import pytest
 
 from controller.algorithm.result import Written
 from controller.tools.explain.report import explain_sync
-from controller.tools.recording.replay import group_recordings
-from controller.tools.variants import AS_RECORDED
+from tests.support.recordings.format import Recording
+from tests.support.recordings.replay import replay
 
 DATA = Path(__file__).parents[3] / "data"
 GROUPS = 8
@@ -20,11 +20,12 @@ GROUPS = 8
 def test_headline_is_short_true_and_not_repeated(group: int) -> None:
     paths = [*sorted(DATA.glob("recordings*/*.jsonl.gz")), *sorted(DATA.glob("cases/*/recording.jsonl"))]
     shapes: set[object] = set()
-    for open_source in group_recordings(paths[group::GROUPS]):
-        for frame in open_source().frames((AS_RECORDED,)):
-            decision = frame.syncs[0].decision
+    for path in paths[group::GROUPS]:
+        for frame in replay(Recording(path)):
+            decision = frame.decision
             # Most syncs repeat the previous one, and an explanation costs far more than a replay.
-            shape = frame.hpa, decision.path, decision.replicas, decision.desired, decision.error, type(frame.write)
+            key = frame.inputs.autoscaler.key
+            shape = key, decision.path, decision.replicas, decision.desired, decision.error, type(frame.write)
             if shape in shapes:
                 continue
             shapes.add(shape)
