@@ -138,8 +138,6 @@ class Manager:
         objects = [(("horizontalpodautoscalers",), len(autoscalers)), (("pods",), len(pods))]
         yield gauge("hpa_controller_cached_objects", "Objects in the informer caches.", objects, ("resource",))
         yield gauge("hpa_controller_tasks", "Number of asyncio tasks.", len(asyncio.all_tasks(self._loop)))
-        idle = self.api.connection.count_idle_connections()
-        yield gauge("hpa_controller_idle_connections", "Connections to the API server that wait in the pool.", idle)
         dropped = [((reason,), float(count)) for reason, count in self.api.event_recorder.dropped.items()]
         yield counter("hpa_controller_events_dropped", "Kubernetes events that were dropped.", dropped, ("reason",))
         modes = Counter(map(self._get_mode, autoscalers))

@@ -41,19 +41,15 @@ class ApiClient(client.ApiClient):
     """
 
     def __init__(self, config: RestConfig, tls: Tls, keep_alive_s: float) -> None:
-        # The library's constructors load the system's certificates, which takes 60 ms, for a session without options
-        # for keep-alive, TLS flags or SOCKS. A contract test compares the attributes.
-        self.configuration = client.Configuration(host=config.server)
-        self.pool_threads = 1
-        self.default_headers = {}
-        self.cookie = ""
-        self.client_side_validation = True
-        self.rest_client = object.__new__(client.rest.RESTClientObject)
+        super().__init__(client.Configuration(host=config.server))
         self._config = config
         self._http_proxy = config.proxy if config.proxy and config.proxy.startswith("http") else None
         self.user_agent = USER_AGENT
         self.set_default_header("Accept", "application/json")
         self.set_default_header("Accept-Encoding", "identity")  # Saves CPU; bandwidth is cheap inside a cluster.
+
+        # The library's session has no options for keep-alive, TLS flags or SOCKS. It has opened no connection yet.
+        self.rest_client.pool_manager.detach()
         self.rest_client.pool_manager = create_session(config, tls, keep_alive_s)
 
         self.apis: Any = ApisApi(self)
@@ -114,11 +110,6 @@ class ApiClient(client.ApiClient):
             **self._build_options({"User-Agent": USER_AGENT}, authorization),
         )
         return socket
-
-    def count_idle_connections(self) -> int:
-        """Return the number of open connections that wait in the pool. aiohttp has no public method for this."""
-        pools = getattr(getattr(self.rest_client.pool_manager, "connector", None), "_conns", {})
-        return sum(protocol.is_connected() for pool in list(pools.values()) for protocol, _ in list(pool))
 
     def _build_options(self, headers: dict[str, str], authorization: str | None) -> dict[str, Any]:
         merged = CIMultiDict((*headers.items(), *self._config.headers))  # Impersonate-Group may repeat.

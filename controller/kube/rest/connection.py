@@ -70,10 +70,6 @@ class Connection:
                     yield response
                     return
 
-    def count_idle_connections(self) -> int:
-        """Return the number of pooled connections, which is at most the peak number of concurrent requests."""
-        return sum(api.count_idle_connections() for api in self._sessions.sessions)
-
     async def reconnect(self) -> None:
         """Use new connections for future requests. Requests in flight are not affected."""
         await self._sessions.reconnect()

@@ -119,15 +119,11 @@ class SessionPool(Generic[S]):
             async with self._lock:
                 if self._needs_poll(certificate) and not self._is_closed:
                     await self._reload(certificate)
-                    self._certificate, self._poll_at_s = certificate, self._time_s() + self._poll_interval_s
+                    self._certificate = certificate
+                    self._poll_at_s = self._time_s() + self._poll_interval_s
         if self._current is None:
             raise ConnectionAbortedError("the client is closed")
         return self._current
-
-    @property
-    def sessions(self) -> list[S]:
-        """The current session and the retired ones."""
-        return [counted.session for counted in list(self._all)]
 
     def invalidate(self) -> None:
         """Make the next request check the files for changes."""
@@ -164,7 +160,8 @@ class SessionPool(Generic[S]):
             # The files may be only partly written.
             if version != self._failed:
                 _log.warning("cannot load the new certificates; keeping the previous ones", error=str(error))
-            self._failed, self._retry_at_s = version, self._time_s() + RETRY_S
+            self._failed = version
+            self._retry_at_s = self._time_s() + RETRY_S
             return
         if self._current is not None:
             _log.info("certificates reloaded", server=self._server)

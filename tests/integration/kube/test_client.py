@@ -106,24 +106,6 @@ async def test_keep_alive_outlasts_sync_period(
     assert server.connections == connections
 
 
-async def test_idle_connections_are_counted_until_they_close() -> None:
-    barrier = asyncio.Barrier(5)
-
-    async def respond_together(_: Received, writer: asyncio.StreamWriter) -> None:
-        await barrier.wait()
-        writer.write(OK)
-
-    async with serving(respond_together) as server:
-        connection = Connection(build_config(server.url), ManualClock())
-        client = client_on(connection)
-        try:
-            await asyncio.gather(*(client.get("/x", RequestClass.SCALE) for _ in range(barrier.parties)))
-            assert connection.count_idle_connections() == barrier.parties
-        finally:
-            await connection.close()
-        assert connection.count_idle_connections() == 0
-
-
 async def test_lease_timeout_abandons_unresponsive_pooled_connections() -> None:
     count = 128  # More than aiohttp allows by default.
     barrier, used = asyncio.Barrier(count), set[asyncio.StreamWriter]()

@@ -77,13 +77,12 @@ def test_help_fits_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     assert max(map(len, run_cli("run", "--help").lines)) <= 80
 
 
-def test_run_does_not_import_terminal_libraries(tmp_path: Path) -> None:
+def test_run_does_not_import_the_code_of_other_commands(tmp_path: Path) -> None:
     code = """
 import sys
 from controller.cli import main
 assert main(["run", "--log-format=text", "--kubeconfig=missing"]) == 2
 assert "controller.manager.wiring" in sys.modules
-assert not {"rich", "argcomplete"} & {name.partition(".")[0] for name in sys.modules}
-import rich.console  # Other commands can still import it.
+assert not {"controller.tools.client", "argcomplete"} & sys.modules.keys()
 """
     subprocess.run([sys.executable, "-c", code], timeout=300, check=True, cwd=tmp_path)  # noqa: S603

@@ -3,11 +3,6 @@
 import subprocess
 import sys
 
-from kubernetes_asyncio import client
-
-from controller.kube.rest.api_client import ApiClient
-from controller.kube.rest.config import RestConfig
-
 SCRIPT = """
 import importlib, pkgutil, sys
 from controller import cli
@@ -32,12 +27,6 @@ assert issubclass(controller.kube.rest.api_client.ApiClient, client.ApiClient)
 
 def test_client_loads_no_models_and_the_whole_library_still_works() -> None:
     subprocess.run([sys.executable, "-c", CONTRACT], check=True, timeout=300)  # noqa: S603
-
-
-async def test_api_client_has_every_attribute_that_the_librarys_constructor_sets() -> None:
-    config = RestConfig("http://127.0.0.1", source="test")
-    async with client.ApiClient() as original, ApiClient(config, True, 1.0) as ours:  # noqa: FBT003
-        assert vars(original).keys() <= vars(ours).keys()
 
 
 def test_importing_commands_does_not_import_library() -> None:

@@ -71,6 +71,7 @@ class FaultyProxy:
         self.trap: Trap | None = None
         self._rng = random.Random(seed)  # noqa: S311  # not cryptographic
         self._watches: dict[asyncio.Task[web.StreamResponse], asyncio.Event] = {}
+        self._idle_connections: set[asyncio.Transport] = set()
         self._forwarder = Forwarder.to_api_server(plane)
 
     @classmethod
@@ -103,7 +104,16 @@ class FaultyProxy:
         for task in self._watches:
             task.cancel()
 
+    def count_idle_connections(self) -> int:
+        """Return the number of open connections whose last request has been answered."""
+        return sum(not transport.is_closing() for transport in self._idle_connections)
+
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        self._idle_connections = {
+            transport
+            for transport in self._idle_connections
+            if transport is not request.transport and not transport.is_closing()
+        }
         try:
             return await self._apply_faults(request, await request.read())
         except (ResetError, aiohttp.ClientError, ConnectionError):
@@ -111,6 +121,9 @@ class FaultyProxy:
             if request.transport is not None:
                 request.transport.abort()
             return web.Response(status=502)
+        finally:
+            if request.transport is not None:
+                self._idle_connections.add(request.transport)
 
     async def _apply_faults(self, request: web.BaseRequest, body: bytes) -> web.StreamResponse:
         faults = self.faults

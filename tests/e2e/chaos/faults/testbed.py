@@ -52,12 +52,13 @@ class Replica:
         taken: list[ResourceUsage] = []
         while len(taken) < 4 or (len(taken) < 20 and taken[-1].tasks < min(item.tasks for item in taken[:-3])):
             metrics = await self.controller.metrics()
+            pooled = self.proxy.count_idle_connections()
             taken.append(
                 ResourceUsage(
                     metrics.total("process_resident_memory_bytes"),
-                    metrics.total("process_open_fds") - metrics.total("hpa_controller_idle_connections"),
+                    metrics.total("process_open_fds") - pooled,
                     metrics.total("hpa_controller_tasks"),
-                    metrics.total("hpa_controller_idle_connections"),
+                    pooled,
                 )
             )
             await asyncio.sleep(0.3)

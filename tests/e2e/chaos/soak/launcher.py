@@ -111,8 +111,8 @@ def _measure_on_signal(output: Path) -> None:
         await manager.api.event_recorder.flush()
         # The size of the connection pool varies by megabytes. Closing it also exposes a leak per TLS connection.
         for pause_s in (_SETTLE_S, 0.1, 0.01):  # A Lease renewal opens a new connection now and then.
-            for session in manager.api.connection._sessions.sessions:
-                pools = getattr(session.rest_client.pool_manager.connector, "_conns", {})
+            for counted in list(manager.api.connection._sessions._all):
+                pools = getattr(counted.session.rest_client.pool_manager.connector, "_conns", {})
                 while pools:
                     for protocol, _used_s in pools.popitem()[1]:
                         protocol.abort()
