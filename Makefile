@@ -42,7 +42,11 @@ $(VENV)/.runtime: requirements/build.txt requirements/runtime.txt pyproject.toml
 	$(PIP) install --no-build-isolation --no-deps --editable .
 	@touch $@
 
-$(VENV)/.development: $(VENV)/.runtime requirements/development.txt
+$(VENV)/.lab: $(VENV)/.runtime requirements/lab.txt
+	$(PIP) install --require-hashes --requirement requirements/lab.txt
+	@touch $@
+
+$(VENV)/.development: $(VENV)/.lab requirements/development.txt
 	$(PIP) install --require-hashes --requirement requirements/development.txt
 	@touch $@
 
@@ -89,7 +93,7 @@ demo-delete: ## Remove the demo from that cluster
 # --- development ---------------------------------------------------------------------------------
 
 .PHONY: run
-run: $(VENV)/.runtime ## Run the controller against a local simulated cluster (flags in LAB)
+run: $(VENV)/.lab ## Run the controller against a local simulated cluster (flags in LAB)
 	@$(BIN)/python -m lab $(LAB)
 
 .PHONY: test
@@ -100,7 +104,7 @@ test: $(VENV)/.development ## Run the tests that need no cluster (select some wi
 coverage-check: $(VENV)/.development ## Check the core's branch coverage, after make test COVERAGE=1
 	$(BIN)/python -m coverage report --format=total --omit='controller/tools/*,controller/cli/*' --fail-under=91
 
-# controller/kube overrides private methods of the library, so any release can break it.
+# controller/kube subclasses the library's generated client, so any release can break it.
 .PHONY: test-newest-client
 test-newest-client: $(VENV)/.development ## Test the Kubernetes client with the newest kubernetes-asyncio, without changing the environment
 	rm -rf $(VENV)/newest-client
@@ -214,6 +218,7 @@ format: $(VENV)/.development ## Format the code and apply safe lint fixes
 lock: $(VENV)/.development ## Regenerate the lock files
 	$(BIN)/uv pip compile $(COMPILE) --output-file requirements/build.txt requirements/build.in
 	$(BIN)/uv pip compile $(COMPILE) --output-file requirements/runtime.txt pyproject.toml
+	$(BIN)/uv pip compile $(COMPILE) --output-file requirements/lab.txt requirements/lab.in
 	$(BIN)/uv pip compile $(COMPILE) --output-file requirements/development.txt requirements/development.in
 COMPILE := --quiet --universal --python-version 3.11 --generate-hashes --no-emit-index-url --custom-compile-command "make lock"
 
@@ -223,7 +228,7 @@ lock-check: $(VENV)/.development ## Check that the lock files have wheels for ev
 		echo "Python $$python on $$platform"; \
 		MACOSX_DEPLOYMENT_TARGET=13.0 $(BIN)/uv pip install --quiet --dry-run --python $(BIN)/python --target $(VENV)/lock-check \
 			--python-version $$python --python-platform $$platform --only-binary :all: --require-hashes \
-			$(patsubst %,--requirement requirements/%.txt,build runtime development); \
+			$(patsubst %,--requirement requirements/%.txt,build runtime lab development); \
 	done; done
 
 .PHONY: clean

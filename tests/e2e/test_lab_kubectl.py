@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from tests.support.cluster.controller_process import PROGRAM
 from tests.support.cluster.kubectl import Kubectl
 from tests.support.cluster.programs import find_program
 from tests.support.cluster.server_process import run_process, tethered
@@ -73,7 +72,7 @@ async def kubectl(tmp_path_factory: Any) -> AsyncIterator[LabKubectl]:
     """Run the lab's built-in scenario in a subprocess."""
     directory: Path = tmp_path_factory.mktemp("lab")
     process = await asyncio.create_subprocess_exec(
-        *tethered(PROGRAM, "lab", "--output", "json", "--speed", _SPEED),
+        *tethered(sys.executable, "-m", "lab", "--output", "json", "--speed", _SPEED),
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,

@@ -7,7 +7,7 @@ import grimp
 
 def test_modules_have_no_import_cycles() -> None:
     """The graph includes the imports in functions and those under `TYPE_CHECKING`."""
-    graph = grimp.build_graph("controller", cache_dir=None)
+    graph = grimp.build_graph("controller", "lab", cache_dir=None)
     imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
     assert "controller.api.limits" in imports["controller.api.selectors"]
     TopologicalSorter(imports).prepare()  # Raises CycleError, which names the modules of the cycle.

@@ -40,11 +40,11 @@ async def launch_browser() -> AsyncIterator[Browser]:
 
 
 @asynccontextmanager
-async def run_dashboard(log: Path, *arguments: str) -> AsyncIterator[str]:
-    """Run `hpa-controller` with its output in `log`, and yield the dashboard URL that it prints."""
+async def run_dashboard(log: Path, *arguments: str, module: str = "controller") -> AsyncIterator[str]:
+    """Run `hpa-controller` or the lab with its output in `log`, and yield the dashboard URL that it prints."""
     with log.open("w") as output:
         process = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "controller", *arguments, stdout=output, stderr=output
+            sys.executable, "-m", module, *arguments, stdout=output, stderr=output
         )
     try:
         async with asyncio.timeout(120):

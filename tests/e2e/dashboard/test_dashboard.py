@@ -33,7 +33,7 @@ async def browser() -> AsyncIterator[Browser]:
 async def lab(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[tuple[str, Path]]:
     """Run the default scenario and yield its dashboard's URL and its kubeconfig."""
     log = tmp_path_factory.mktemp("lab") / "lab.log"
-    async with run_dashboard(log, "lab", "--speed=2") as url:
+    async with run_dashboard(log, "--speed=2", module="lab") as url:
         yield url, Path(re.findall(r"--kubeconfig (\S+)", log.read_text())[0])
 
 

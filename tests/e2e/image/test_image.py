@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import dataclasses
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -102,23 +100,9 @@ async def test_image_has_only_the_script_of_plotly(image: Image) -> None:
     assert not [*packages.glob("_plotly*"), *packages.glob("narwhals*")]
 
 
-async def test_dashboard_of_lab_serves_plotly(image: Image) -> None:
-    command = image.command("hpa-controller", "lab", "--duration=2m", prepare=WRITABLE_MNT, TMPDIR="/mnt")
-    process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
-    assert process.stdout is not None
-    try:
-        await process.stdout.readuntil(b"Dashboard: ")
-        url = (await process.stdout.readline()).decode().strip()
-        async with aiohttp.ClientSession(url, raise_for_status=True) as session:
-            async with session.get("/") as response:
-                assert "text/html" in response.content_type
-            async with session.get("/static/plotly.min.js") as response:
-                assert PLOTLY_BANNER in await response.text()
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            process.terminate()
-        await process.communicate()
-    assert process.returncode == 0
+async def test_image_has_neither_the_lab_nor_its_dependencies(image: Image) -> None:
+    script = "from importlib.util import find_spec; print(find_spec('lab'), find_spec('jsonpath'))"
+    assert await image.output("python", "-c", script) == (0, "None None\n")
 
 
 @pytest.mark.usefixtures("controller_rbac", "metrics_server")
@@ -150,4 +134,9 @@ async def test_controller_runs_with_in_cluster_credentials(
 
         await wait_until(is_leader, "the controller to acquire the Lease")
         assert controller.requests()
+        async with aiohttp.ClientSession(f"http://{controller.address('/top')}", raise_for_status=True) as session:
+            async with session.get("/") as response:
+                assert "text/html" in response.content_type
+            async with session.get("/static/plotly.min.js") as response:
+                assert PLOTLY_BANNER in await response.text()
         assert (await controller.metrics()).total("process_resident_memory_bytes") > 0
