@@ -97,6 +97,7 @@ class FakeScales:
         self.read_s = 0.0
         self.write_s = 0.0
         self.gate: Gate = nullcontext
+        self.write_gate: Gate = nullcontext
         self.read_failures: deque[ScaleFailure] = deque()
         self.write_faults: deque[Exception] = deque()
         self.while_reading: deque[Hook] = deque()
@@ -149,7 +150,7 @@ class FakeScales:
     async def write(
         self, namespace: str, target: Reference, scale: Scale, replicas: int, may_send: Callable[[], None]
     ) -> None:
-        async with self.gate():
+        async with self.gate(), self.write_gate():
             self._election.check()
             may_send()
             await self._write(namespace, target, scale, replicas)

@@ -32,7 +32,6 @@ from controller.reconciler.write_gate import WriteGate
 from controller.reconciler.writer import Writer
 from controller.tools.explain.report import describe_sync
 from controller.tools.introspection.observers.shadow import ShadowComparator
-from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
 from controller.workqueue.queue import RateLimitingQueue
 from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
@@ -101,32 +100,28 @@ class ControllerFixture:
         self.records: list[SyncRecord] = []
         self.histories = HistoryCache(self.foreign_writers)
         observers = (self.shadow, self.records.append, *observers)
-        self._steps = self.build_steps(self.election, LoopClock(), self.histories, observers)
+        self._steps = self._build_steps(observers)
         self._controller: HorizontalController | None = None
 
     @property
     def controller(self) -> HorizontalController:
         """The controller. It is built on first use, because its queue needs a running loop."""
-        self._controller = self._controller or self.build_controller(self._steps, LoopClock())
+        self._controller = self._controller or self._build_controller()
         return self._controller
 
-    def build_steps(
-        self, election: FakeLeadership, clock: Clock, histories: HistoryCache, observers: tuple[SyncObserver, ...]
-    ) -> SyncSteps:
-        """Connect the components of one controller process to the fakes."""
-        gate = WriteGate(self.autoscalers, lambda _: self.is_fresh, election, self.foreign_writers)
+    def _build_steps(self, observers: tuple[SyncObserver, ...]) -> SyncSteps:
+        gate = WriteGate(self.autoscalers, lambda _: self.is_fresh, self.election, self.foreign_writers)
         reader = MetricsReader(self.pods, self.metrics, self.selector_index, query_annotations=True)
-        fetcher = Fetcher(self.autoscalers, self.scales, histories, reader, clock, PERIOD_S)
+        fetcher = Fetcher(self.autoscalers, self.scales, self.histories, reader, LoopClock(), PERIOD_S)
         writer = Writer(self.scales, self.statuses, self.recorder, gate, self._throttle, self._has_backlog)
-        return SyncSteps(gate, fetcher, writer, histories, Reporter(self.monitor, observers, describe_sync))
+        return SyncSteps(gate, fetcher, writer, self.histories, Reporter(self.monitor, observers, describe_sync))
 
-    def build_controller(self, steps: SyncSteps, clock: Clock) -> HorizontalController:
-        """Build a controller with its own queue."""
+    def _build_controller(self) -> HorizontalController:
         periods = SyncPeriods(self.autoscalers, PERIOD_S, min_s=3.0)
         queue = RateLimitingQueue(
             SyncPeriodRateLimiter(PERIOD_S, lambda: 1, get_period_s=periods.get_s), "test", CollectorRegistry()
         )
-        return HorizontalController(self.autoscalers, queue, steps, lambda: self.settings, clock)
+        return HorizontalController(self.autoscalers, queue, self._steps, lambda: self.settings, LoopClock())
 
     @asynccontextmanager
     async def run_workers(self, count: int = 5) -> AsyncIterator[asyncio.Task[None]]:
