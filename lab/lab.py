@@ -82,11 +82,13 @@ class ReplicaStats(msgspec.Struct):
             self.ups += replicas > self.last
             self.downs += replicas < self.last
         self.last = replicas
-        self.minimum, self.maximum = min(self.minimum, replicas), max(self.maximum, replicas)
+        self.minimum = min(self.minimum, replicas)
+        self.maximum = max(self.maximum, replicas)
         self.unserved_share = view.unserved_share
         self.observed_s += step_s
         self.replica_s += replicas * step_s
-        self.at_max_s += step_s * (replicas >= view.replicas_max)
+        if replicas >= view.replicas_max:
+            self.at_max_s += step_s
 
     @property
     def average(self) -> float:

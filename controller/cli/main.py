@@ -14,7 +14,7 @@ import os
 import sys
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from types import ModuleType
-from typing import Any, Final, NoReturn, cast
+from typing import Any, Final, NoReturn
 
 from controller.cli.connection_flags import is_workload
 from controller.cli.hints import qualify_commands
@@ -77,7 +77,12 @@ _REMOVED_COMMANDS: Final = {
 }
 """What to use instead of each command of an earlier version."""
 
-_ALIASES: Final = {"promote": ("modes", "--set=write"), "demote": ("modes", "--set=shadow"), "unpause": ("resume",)}
+_ALIASES: Final = {
+    "promote": ("modes", "--set=write"),
+    "demote": ("modes", "--set=shadow"),
+    "unpause": ("resume",),
+    "--version": ("version",),
+}
 
 EXAMPLES: Final[dict[str, dict[str, str]]] = {
     "metrics": {"List a workload's metrics": "deployment/web -n shop", "Find a queue": "deployment/worker --match lag"},
@@ -213,10 +218,14 @@ def build_parser(name: str) -> Parser:
 def move_command_first(argv: list[str]) -> list[str]:
     """Turn `-n shop top` into `top -n shop`. Return the arguments unchanged if they have no command."""
     index = 0
-    while index < len(argv) and (flag := argv[index]).startswith("-"):
-        has_value = "=" in flag or (not flag.startswith("--") and bool(flag[2:]))
-        index += 1 if has_value or flag in _SWITCHES else 2
+    while index < len(argv) and argv[index].startswith("-"):
+        index += 2 if _takes_next_argument(argv[index]) else 1
     return [*argv[index : index + 1], *argv[:index], *argv[index + 1 :]]
+
+
+def _takes_next_argument(flag: str) -> bool:
+    is_short_with_value = not flag.startswith("--") and bool(flag[2:])  # Such as -nshop.
+    return not ("=" in flag or is_short_with_value or flag in _SWITCHES)
 
 
 def _import_command(name: str) -> ModuleType:
@@ -228,25 +237,33 @@ def _run(program: str, argv: list[str]) -> int:
         _import_command("completion").complete_for_shell()
     if argv[:1] == ["__complete"]:
         return int(_import_command("completion").complete_for_kubectl(argv[1:]))
-    argv = move_command_first(argv)
-    if argv and argv[0] in _ALIASES:
-        argv[:1] = _ALIASES[argv[0]]
-    name = argv[0] if argv else "--help"
-    if name == "help" and argv[1:2] and argv[1] in COMMANDS:
-        name = argv[1]
-        argv = [argv[1], "--help"]
+
+    name, *arguments = _expand_aliases(move_command_first(argv))
     if name in ("-h", "--help", "help"):
         sys.stdout.write(_format_help(program))
         return EXIT_OK
-    name = "version" if name == "--version" else name
     if name not in COMMANDS:
         sys.stderr.write(f"{program}: {_describe_unknown_command(name)}\nSee `{program} --help`.\n")
         return EXIT_USAGE
-    if not {"-h", "--help"} & set(argv):
+
+    if not {"-h", "--help"} & set(arguments):
         _discard_logs()
     parser = build_parser(name)
-    args = parser.parse_args(argv[1:])
+    args = parser.parse_args(arguments)
     return run_command(_import_command(name), args)
+
+
+def _expand_aliases(argv: list[str]) -> list[str]:
+    """Return at least one argument, with the command under its own name."""
+    match argv:
+        case []:
+            return ["--help"]
+        case ["help", name, *_] if name in COMMANDS:
+            return [name, "--help"]
+        case [alias, *arguments] if alias in _ALIASES:
+            return [*_ALIASES[alias], *arguments]
+        case _:
+            return argv
 
 
 def _describe_unknown_command(name: str) -> str:
@@ -307,13 +324,8 @@ def _wait(result: object) -> Any:
 
 def _discard_logs() -> None:
     """Keep structlog's default logger out of standard output. Commands that need a log configure their own."""
-    # structlog imports rich, if it can, for a traceback format that no command uses. A None entry prevents that.
-    is_rich_hidden = sys.modules.setdefault("rich", cast("ModuleType", None)) is None
-    try:
-        import structlog  # noqa: PLC0415 - too slow for help and completion
-    finally:
-        if is_rich_hidden:
-            del sys.modules["rich"]
+    import structlog  # noqa: PLC0415 - too slow for help and completion
+
     structlog.configure(logger_factory=structlog.ReturnLoggerFactory())
 
 

@@ -400,7 +400,12 @@ class Reflector(Generic[T]):
                 _log.warning("watch forbidden", resource=self.resource, fallback=self._fallback, error=str(error))
             self._logged_forbidden = True
             return
-        reason = "expired" if isinstance(error, Expired) else "lost" if isinstance(error, TransportError) else "error"
+
+        reason = "error"
+        if isinstance(error, Expired):
+            reason = "expired"
+        elif isinstance(error, TransportError):
+            reason = "lost"
         self._monitor.count_watch_restart(self.resource, reason)
         _log.warning(
             "watch failed, will retry",

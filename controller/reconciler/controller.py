@@ -106,7 +106,8 @@ class HorizontalController:
 
         def replace() -> None:
             nonlocal is_replaced
-            if key and not is_replaced and asyncio.current_task() is task:  # Fetch tasks inherit this function.
+            is_this_worker = asyncio.current_task() is task  # Fetch tasks inherit this function.
+            if key and is_this_worker and not is_replaced:
                 is_replaced = True
                 shares.release(key)
                 group.create_task(self.worker(shares, group), name="worker")
@@ -140,15 +141,19 @@ class HorizontalController:
             self._steps.histories.forget(key)
             self._retried.discard(key)
             return Deleted()
+
         REQUESTER.set(Requester(hpa.namespace, hpa.name))
         sync = self._syncs.get(key) or self._start(hpa)
         sync.is_parked = False
         try:
-            result = await self.reconcile_autoscaler(sync) if await self._should_reconcile(sync) else Synced()
+            result: Result = Synced()
+            if await self._should_reconcile(sync):
+                result = await self.reconcile_autoscaler(sync)
         except BaseException as error:  # A panic in a Rust extension is not an Exception.
             if isinstance(error, GeneratorExit | KeyboardInterrupt | SystemExit) or is_caller_cancelled():
                 raise
             result = self._handle_error(sync, error)
+
         if isinstance(result, Parked):
             self._park(sync)
         else:
@@ -213,6 +218,7 @@ class HorizontalController:
         lag_s = max(now_s - self.queue.priority(key), rate_limiter.overdue_s(key, now_s))
         rate_limiter.record_start(key, now_s)
         self._steps.reporter.report_start(lag_s)
+
         self._syncs[key] = Sync(
             hpa=hpa,
             autoscaler=Autoscaler(hpa.namespace, hpa.name, hpa.spec, self._get_settings(), hpa.generation),

@@ -99,11 +99,15 @@ class Fetcher:
         task = sync.fetch_task or self.start(sync)
         if not task.done():
             await asyncio.wait([task], timeout=FETCH_WAIT_S)
+        if not task.done():
+            return None
+
         latest = self._autoscalers.get(sync.key)
-        if not task.done() or latest is None or not sync.hpa.same_uid(latest):
+        if latest is None or not sync.hpa.same_uid(latest):
             return None
         if not sync.hpa.spec_changed(latest):
             sync.hpa = latest
+
         inputs = task.result()
         if not self._is_valid(sync, inputs):
             self.start(sync)
@@ -129,12 +133,14 @@ class Fetcher:
         REQUESTER.set(Requester(hpa.namespace, hpa.name))
         if sync.period_s < self._period_s:
             MAX_AGE_S.set(cache_ttl_s(sync.period_s))
+
         if reading is None:
             # The first sync of a term bypasses the cache, which may not have the previous leader's last write yet.
             is_first = self._histories.get(sync.key, sync.term) is None
             reading = await self._scales.read(hpa.namespace, hpa.spec.target, live=is_first)
         history = self._histories.load(sync)
         scale_read_ns = self._clock.now().monotonic_ns
+
         observation, durations_s = await self._metrics.observe(sync.autoscaler, hpa, reading.scale)
         if self._get_forecast is not None and hpa.spec.extensions.predictive:
             forecast = self._get_forecast(sync.autoscaler, hpa.metadata, observation)
@@ -145,15 +151,17 @@ class Fetcher:
         return Inputs(reading, history, observation, durations_s, asyncio.get_running_loop().time())
 
     def _is_valid(self, sync: Sync, inputs: Inputs) -> bool:
-        if asyncio.get_running_loop().time() - inputs.fetched_s > self._period_s and sync.fetch_count < FETCHES_MAX:
+        is_expired = asyncio.get_running_loop().time() - inputs.fetched_s > self._period_s
+        if is_expired and sync.fetch_count < FETCHES_MAX:
             return False
+
         # At zero replicas, the ScaledToZero condition determines whether metrics are needed.
-        scale = inputs.observation.scale
-        old = inputs.observation.status
-        new = sync.hpa.status
-        return old is new or _parse_pod_selector(sync.autoscaler, old, scale) == _parse_pod_selector(
-            sync.autoscaler, new, scale
-        )
+        observation = inputs.observation
+        if observation.status is sync.hpa.status:
+            return True
+        selector_used = _parse_pod_selector(sync.autoscaler, observation.status, observation.scale)
+        selector_needed = _parse_pod_selector(sync.autoscaler, sync.hpa.status, observation.scale)
+        return selector_used == selector_needed
 
 
 @dataclass(frozen=True)
@@ -209,18 +217,22 @@ class MetricsReader:
         selector = _parse_pod_selector(autoscaler, hpa.status, scale)
         if selector is None:
             return Observation(scale, hpa.status), ()
+
         self._selector_index.store(namespace, hpa.name, selector)
         overlapping = await self._find_overlapping(namespace, selector)
         if len(overlapping) > 1 and "owned-pods" not in autoscaler.safeguards:
             return Observation(scale, hpa.status, overlapping=overlapping), ()
+
         try:
             await self._pace(autoscaler, selector)
         except LimitExceededError as error:
             failures = (ReadFailure(str(error)),) * len(autoscaler.metrics)
             return Observation(scale, hpa.status, (), failures, overlapping), (0.0,) * len(failures)
+
         annotation = get_queries(hpa.metadata) if self._query_annotations else Queries()
         queries = [build_query(autoscaler, metric, selector, annotation) for metric in autoscaler.metrics]
         results = await self._read_all(queries)
+
         # Like upstream, list the pods after reading the samples. A pod created in between counts as missing.
         pods = self._pods.matching(namespace, selector)
         observation = Observation(scale, hpa.status, pods, tuple(reading for reading, _ in results), overlapping)

@@ -115,11 +115,13 @@ class ForeignWriterDetector:
         if new is None or not old.same_uid(new):
             self._states.pop(old.key, None)
             return
+
         state = self._states[new.key]
         is_own_write = new.version != old.version and state.sent_version == old.version
         if is_own_write:
             state.sent_version = None
             state.confirmed_term = self._leadership.term
+
         has_foreign_status = not is_own_write and new.status != old.status
         manager = self._find_writer(old, new, has_foreign_status=has_foreign_status)
         if manager is not None:
@@ -164,10 +166,12 @@ class ForeignWriterDetector:
         )
         if not is_read_only and not self._silence_ns:
             return None
+
         writes = [write for write in new.foreign_writes if write not in old.foreign_writes]
         if not writes:
             # While this installation does not write, any status change is foreign, even under the same field manager.
-            if not has_foreign_status or not (is_read_only or self._is_leading_in(self._states[new.key].yielded_term)):
+            is_silent = is_read_only or self._is_leading_in(self._states[new.key].yielded_term)
+            if not (has_foreign_status and is_silent):
                 return None
             # A manager's entry outlives the manager. Only a recent entry can stand for a second write in one second.
             since = format_rfc3339(self._clock.now().wall_ns - _CLOCK_SKEW_MAX_NS)
@@ -177,7 +181,8 @@ class ForeignWriterDetector:
     def _record_write(self, manager: str, old: HorizontalPodAutoscaler, new: HorizontalPodAutoscaler) -> None:
         state = self._states[new.key]
         now = self._clock.now()
-        write = state.last_write = ForeignWrite(manager, old.status, new.status, now.monotonic_ns)
+        write = ForeignWrite(manager, old.status, new.status, now.monotonic_ns)
+        state.last_write = write
         if write.change:
             # A standby never acknowledges rescales, so drop those that no scaling policy can still count.
             recent = (rescale for rescale in state.rescales if now.monotonic_ns - rescale.at_ns < POLICY_PERIOD_MAX_NS)
@@ -220,8 +225,9 @@ class ForeignWriterDetector:
 
     def _get_silence_ns(self, manager: str) -> int:
         """Return the time without a write after which a controller counts as gone."""
-        can_defer = manager == _SAME_PROGRAM and self._silence_ns
-        return self._silence_ns + (round(self._get_deferral_s() * NANOSECONDS) if can_defer else 0)
+        if manager != _SAME_PROGRAM or not self._silence_ns:
+            return self._silence_ns
+        return self._silence_ns + round(self._get_deferral_s() * NANOSECONDS)
 
     def _is_recent(self, seen_ns: int | None, ttl_ns: int) -> bool:
         return seen_ns is not None and self._clock.now().monotonic_ns - seen_ns < ttl_ns

@@ -42,7 +42,7 @@ class EnqueueHandler:
         self._get_settings = get_settings
         self._clock = clock
         self._has_started = False
-        self._edits_paid_s: dict[str, float] = {}  # The loop time at which an HPA has its whole burst again.
+        self._burst_restored_s: dict[str, float] = {}  # The loop time at which an HPA has its whole burst again.
 
     def start(self, initial_list: Iterable[HorizontalPodAutoscaler]) -> None:
         """Enqueue the cached HPAs and start enqueueing new ones. Call this once, after the caches have synced.
@@ -88,21 +88,22 @@ class EnqueueHandler:
             self._enqueue_edited(new.key)
 
     def _enqueue_edited(self, key: str) -> None:
+        """Sync an edited HPA early, at the rate of a token bucket that holds `EDIT_BURST` tokens."""
         now_s = asyncio.get_running_loop().time()
-        paid_s = max(now_s, self._edits_paid_s.get(key, now_s))
-        delay_s = paid_s - now_s - (EDIT_BURST - 1) * EDIT_INTERVAL_S
+        restored_s = max(now_s, self._burst_restored_s.get(key, now_s))
+        delay_s = restored_s - now_s - (EDIT_BURST - 1) * EDIT_INTERVAL_S
         if delay_s <= 0:
             self._controller.enqueue(key)
         elif delay_s <= EDIT_INTERVAL_S:
             self._queue.add_after(key, delay_s)
         else:
             return  # An earlier edit has already scheduled the next sync.
-        self._edits_paid_s[key] = paid_s + EDIT_INTERVAL_S
+        self._burst_restored_s[key] = restored_s + EDIT_INTERVAL_S
 
     def _on_delete(self, hpa: HorizontalPodAutoscaler) -> None:
         self._selector_index.unregister(hpa.namespace, hpa.name)
         self._monitor.add_hpa_count(-1)
-        self._edits_paid_s.pop(hpa.key, None)
+        self._burst_restored_s.pop(hpa.key, None)
         self._controller.cancel_sync(hpa.key)
 
     def _enqueue_new(self, hpa: HorizontalPodAutoscaler) -> None:

@@ -116,7 +116,8 @@ class ModeStore:
                 return _SHADOW
             case "freeze":
                 is_global = self.modes.default == "freeze"
-                if ("" if is_global else namespace) in self.modes.problems:
+                scope = "" if is_global else namespace
+                if scope in self.modes.problems:
                     return _INVALID
                 return _ALL_FROZEN if is_global else _FROZEN
 
@@ -152,17 +153,16 @@ class ModeStore:
         """Return the notes for `/readyz?verbose` about invalid entries and namespaces that are not written."""
         if self.modes is None:
             return [HealthNote("problem", f"modes: {_NOT_LOADED.message}")]
+
+        notes = [HealthNote("problem", f"modes: {text}; treated as freeze") for text in self.modes.problems.values()]
+
+        hint = _RESUME_ALL_HINT if self.modes.default == "freeze" else _RESUME_HINT
+        notes += (HealthNote("problem", f"frozen: {scope}; {hint}") for scope in self.modes.frozen)
+
         shadowed = sorted(name for name, mode in self.modes.by_namespace.items() if mode == "shadow")
         scopes = ["all namespaces"] if self.modes.default == "shadow" else shadowed
-        hint = _RESUME_ALL_HINT if self.modes.default == "freeze" else _RESUME_HINT
-        return [
-            *(
-                HealthNote("problem", f"modes: {problem}; treated as freeze")
-                for problem in self.modes.problems.values()
-            ),
-            *(HealthNote("problem", f"frozen: {scope}; {hint}") for scope in self.modes.frozen),
-            *(HealthNote("info", f"shadow: {scope}") for scope in scopes),
-        ]
+        notes += (HealthNote("info", f"shadow: {scope}") for scope in scopes)
+        return notes
 
     def _warn(self) -> None:
         if self.modes is None:

@@ -77,11 +77,12 @@ class Reporter:
             cause = "internal"
         elif status_error is not None:
             _log.warning("status could not be written", hpa=sync.key, error=status_error)
-        self._monitor.observe_reconciliation_result(
-            result.action, cause, asyncio.get_running_loop().time() - sync.started_s
-        )
+
+        duration_s = asyncio.get_running_loop().time() - sync.started_s
+        self._monitor.observe_reconciliation_result(result.action, cause, duration_s)
         if result.replicas_desired is not None:
             self._monitor.observe_desired_replicas(sync.hpa.namespace, sync.hpa.name, result.replicas_desired)
+
         if result.scaled_to is not None:
             _log.info(
                 "successfully rescaled",
@@ -95,4 +96,5 @@ class Reporter:
             # A read failure affects many HPAs at once, and the metrics client has already logged it.
             readings = record.observation.readings
             is_logged = any(isinstance(reading, ReadFailure) and reading.message in error for reading in readings)
-            (_log.debug if is_logged else _log.error)("sync ended with an error", hpa=sync.key, error=error)
+            log = _log.debug if is_logged else _log.error
+            log("sync ended with an error", hpa=sync.key, error=error)

@@ -28,6 +28,10 @@ class _Namespace:
     carry: float
     keys: dict[str, None] = field(default_factory=dict)
 
+    def move_to_end(self, key: str) -> None:
+        self.keys.pop(key, None)
+        self.keys[key] = None
+
 
 class StatusThrottle:
     """Grants minor status updates once per period, to the stalest HPAs of each namespace. An event handler for HPAs.
@@ -64,21 +68,24 @@ class StatusThrottle:
         if status == hpa.status or not is_minor_change(hpa, status):
             self._forget(hpa)
             return status != hpa.status
+
         if self._time_s() >= self._next_round_s:
             self._start_round()
         if hpa.namespace not in self._namespaces:
             self._namespaces[hpa.namespace] = _Namespace(self._random())
-        keys = self._namespaces[hpa.namespace].keys
+        namespace = self._namespaces[hpa.namespace]
+
         if hpa.key in self._granted:
             self._granted.remove(hpa.key)
-        elif self._spare >= 1 or self._count_hpas() <= self._rate_per_s * period_s:
+            return True
+        budget_covers_all = self._count_hpas() <= self._rate_per_s * period_s
+        if self._spare >= 1 or budget_covers_all:
             self._spare -= 1
-            keys[hpa.key] = keys.pop(hpa.key, None)
-        else:
-            keys.setdefault(hpa.key)
-            self.deferred_count += 1
-            return False
-        return True
+            namespace.move_to_end(hpa.key)
+            return True
+        namespace.keys.setdefault(hpa.key)
+        self.deferred_count += 1
+        return False
 
     def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Drop the state of a deleted or recreated HPA."""
@@ -95,6 +102,7 @@ class StatusThrottle:
         self._next_round_s += self._period_s
         if self._next_round_s <= self._time_s():
             self._next_round_s = self._time_s() + self._period_s
+
         self._namespaces = {name: namespace for name, namespace in self._namespaces.items() if namespace.keys}
         budget = self._rate_per_s * self._period_s
         unused = len(self._granted)
@@ -102,10 +110,13 @@ class StatusThrottle:
         for namespace in self._namespaces.values():
             share = max(len(namespace.keys) / total, 1 / len(self._namespaces))
             quota, namespace.carry = divmod(namespace.carry + share * budget, 1)
-            for key in list(islice((key for key in namespace.keys if key not in self._granted), int(quota))):
+            waiting = (key for key in namespace.keys if key not in self._granted)
+            for key in list(islice(waiting, int(quota))):
                 self._granted.add(key)
-                namespace.keys[key] = namespace.keys.pop(key)  # Move to the end of the line.
-        self._spare = budget - (len(self._granted) - unused) if total <= budget else 0.0
+                namespace.move_to_end(key)
+
+        newly_granted = len(self._granted) - unused
+        self._spare = budget - newly_granted if total <= budget else 0.0
 
 
 def estimate_deferral_s(hpa_count: int, rate_per_s: float, period_s: float) -> float:
@@ -127,10 +138,10 @@ def is_minor_change(hpa: HorizontalPodAutoscaler, status: Status) -> bool:
 def _is_close(spec: MetricSpec, old: MetricStatus, new: MetricStatus) -> bool:
     if isinstance(spec, UnknownMetric):
         return old == new
-    if (
-        replace(new, value=old.value, average_value=old.average_value, average_utilization=old.average_utilization)
-        != old
-    ):
+    with_old_values = replace(
+        new, value=old.value, average_value=old.average_value, average_utilization=old.average_utilization
+    )
+    if with_old_values != old:
         return False
     for target, before, after in (
         (spec.target.average_utilization, old.average_utilization, new.average_utilization),

@@ -63,9 +63,11 @@ class WriteGate:
         self._check_leadership(sync)
         if not self._is_fresh(sync.hpa.namespace):
             raise StaleCache
+
         latest = self._get_latest(sync)
         # A retry tolerates edits, or frequent edits could stop scaling. It must never scale a former target, though.
-        if sync.hpa.spec_changed(latest) and (not sync.is_retry or latest.spec.target != sync.hpa.spec.target):
+        tolerates_edit = sync.is_retry and latest.spec.target == sync.hpa.spec.target
+        if sync.hpa.spec_changed(latest) and not tolerates_edit:
             raise SpecChanged
 
     def block_reason(self, sync: Sync) -> BlockReason | None:
@@ -90,8 +92,10 @@ class WriteGate:
     def after_status_write(self, sync: Sync, resource_version: str) -> None:
         """Record a successful status write. `resource_version` comes from the response and is empty if unknown."""
         cached = self._autoscalers.get(sync.key)
+        is_cache_unchanged = cached is not None and cached.version == sync.hpa.version
         # A write that changes nothing keeps the resourceVersion and produces no watch event.
-        if cached is not None and cached.version == sync.hpa.version and resource_version not in ("", cached.version):
+        has_new_version = resource_version not in ("", sync.hpa.version)
+        if is_cache_unchanged and has_new_version:
             self._unobserved_writes.add(sync.key)
 
     async def wait_for_status_write(self, sync: Sync) -> None:
@@ -100,7 +104,9 @@ class WriteGate:
             if not self.has_unobserved_write(sync.key):
                 break
             await asyncio.sleep(_CACHE_POLL_S)
-        if not sync.hpa.spec_changed(latest := self._get_latest(sync)):
+
+        latest = self._get_latest(sync)
+        if not sync.hpa.spec_changed(latest):
             sync.hpa = latest
 
     def has_unobserved_write(self, key: str) -> bool:

@@ -78,11 +78,12 @@ class Writer:
             return None
         if sync.write_count >= SCALE_WRITES_MAX:
             return WriteFailed(f"the target changed before each of {sync.write_count} attempts to scale it")
-        gates = sync.autoscaler.settings.gates
-        is_guarded = decision.desired == 0 and gates.infers_scale_to_zero and gates.zero_needs_condition
-        if is_guarded and (status_error := await self._announce_zero(sync, decision, now)):
-            return WriteFailed(status_error)
+
         replicas = decision.desired
+        gates = sync.autoscaler.settings.gates
+        must_announce_zero = replicas == 0 and gates.infers_scale_to_zero and gates.zero_needs_condition
+        if must_announce_zero and (status_error := await self._announce_zero(sync, decision, now)):
+            return WriteFailed(status_error)
 
         async def write(is_retry: bool) -> None:  # noqa: FBT001
             nonlocal reading
@@ -102,7 +103,7 @@ class Writer:
         except WriteBlocked:
             return None
         except ApiError as error:
-            return WriteFailed(f"{zero.UNCONFIRMED}: {error}" if is_guarded else str(error))
+            return WriteFailed(f"{zero.UNCONFIRMED}: {error}" if must_announce_zero else str(error))
         self._priority.record_rescale()
         return Written()
 
@@ -117,13 +118,16 @@ class Writer:
             if record.write is not None:  # Writes were blocked only after the rescale, which users must still see.
                 self._emit(sync, *result.events)
             return None
+
         is_needed = result.status_changed
         if self._throttle:
             is_needed = self._throttle.should_write(sync.hpa, result.status, sync.period_s)
         if not (is_needed or result.events or result.events_after_status):
             return None
+
         # A target at zero replicas is only woken up if its status says that the HPA scaled it there.
-        async with self._priority.yield_to_rescales(sync.started_s + (0 if result.scaled_to == 0 else sync.period_s)):
+        delay_max_s = 0 if result.scaled_to == 0 else sync.period_s
+        async with self._priority.yield_to_rescales(sync.started_s + delay_max_s):
             self._emit(sync, *result.events)
             error = await self._write_status(sync, result.status) if is_needed else None
         self._emit(sync, *result.events_after_status)
@@ -145,7 +149,9 @@ class Writer:
         """
         if zero.is_idle(sync.autoscaler, sync.hpa.status) and not self._gate.has_unobserved_write(sync.key):
             return None
-        error = await self._write_status(sync, conclude(sync.autoscaler, sync.hpa.status, decision, None, now).status)
+
+        announced = conclude(sync.autoscaler, sync.hpa.status, decision, None, now).status
+        error = await self._write_status(sync, announced)
         await self._gate.wait_for_status_write(sync)
         return error
 

@@ -117,7 +117,9 @@ class Introspection(Addon):
         """Describe this instance for the dashboard."""
         options = self._options
         standby = self._availability.check_leader()
-        role = "Shadow" if options.shadow else "Standby" if standby else "Leader"
+        role = "Standby" if standby else "Leader"
+        if options.shadow:
+            role = "Shadow"
         name = options.identity.rpartition("_")[0]
         if options.shard is not None:
             role += f" of shard {options.shard.index} (of {options.shard.total})"

@@ -211,8 +211,10 @@ class LiveView(View):
         ):
             if line:
                 text.append(f" {label + ':':<11}").append(f"{line}\n", style="cyan")
-        notes = self._lab.notes
-        for note in (*notes[:2], *[f"… and {len(notes) - 2} more notes; -o json lists all"] * bool(notes[2:])):
+        notes = list(self._lab.notes[:2])
+        if omitted := len(self._lab.notes) - len(notes):
+            notes.append(f"… and {omitted} more notes; -o json lists all")
+        for note in notes:
             text.append(f" {note}\n", style="yellow")
         if faults:
             text.append(f" fault: {', '.join(faults)}\n", style="bold red")
@@ -269,7 +271,10 @@ def hpa_table(views: list[HpaView], activity: Activity, width: int, *, has_trend
             }
         )
     hidden = ["LOAD", "METRIC", "MIN-MAX", "TREND"] if width < _NARROW else []
-    hidden += ["TREND"] if not has_trend else ["METRIC"] if width < _WIDE else []
+    if not has_trend:
+        hidden.append("TREND")
+    elif width < _WIDE:
+        hidden.append("METRIC")
     shown = [title for title in (rows[0] if rows else ("HPA",)) if title not in hidden]
     table = Table(box=None, header_style="bold")
     for title in shown:
@@ -322,7 +327,9 @@ def format_reasons(views: list[HpaView], activity: Activity, *, no_wrap: bool = 
     table.add_column(no_wrap=no_wrap, ratio=1)
     for view in views:
         sync_view = activity.last.get(view.key)
-        reason = "No sync yet." if sync_view is None else sync_view.brief if no_wrap else sync_view.sentence
+        reason = "No sync yet."
+        if sync_view is not None:
+            reason = sync_view.brief if no_wrap else sync_view.sentence
         table.add_row(Text(view.name), Text(printable(reason)))
     return table
 

@@ -113,4 +113,6 @@ def _format_value(value: float) -> str:
     """Format a sample value for the Prometheus API."""
     if math.isfinite(value):
         return repr(value).removesuffix(".0")
-    return "NaN" if math.isnan(value) else "+Inf" if value > 0 else "-Inf"
+    if math.isnan(value):
+        return "NaN"
+    return "+Inf" if value > 0 else "-Inf"

@@ -296,9 +296,7 @@ def _format_diagnosis(explained: Explanation, *, verbose: bool) -> Iterator[str]
     if not verbose or not any(metric.error for metric in explained.metrics):
         yield from ("", f"error: {explained.error}")
     yield from (
-        f"  fix (your decision): {metric.remedy}"
-        for metric in explained.metrics
-        if metric.remedy and metric.error == explained.error
+        f"  fix: {metric.remedy}" for metric in explained.metrics if metric.remedy and metric.error == explained.error
     )
 
 

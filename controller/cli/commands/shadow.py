@@ -73,7 +73,7 @@ def _filter(response: ShadowResponse, hpa: str, last: int | None) -> ShadowRespo
         differences=sum((item.differences for item in hpas), Differences()),
         hpas=hpas,
         left_to_others={key: writer for key, writer in response.left_to_others.items() if _matches(hpa, key)},
-        latest=tuple(latest if last is None else latest[-last:] if last > 0 else ()),
+        latest=tuple(latest if last is None else latest[max(len(latest) - last, 0) :]),
         objections={key: text for key, text in response.objections.items() if _matches(hpa, key)},
         agreeing=tuple(key for key in response.agreeing if _matches(hpa, key)),
     )

@@ -347,6 +347,7 @@ class LeaderElector:
         spec = await self._lock.read(client)
         if spec is not None:
             if self._lock.version != self._observed_version:
-                self._observed_version, self._observed_at_ns = self._lock.version, self._clock.now().monotonic_ns
+                self._observed_version = self._lock.version
+                self._observed_at_ns = self._clock.now().monotonic_ns
             self.holder = spec.holder_identity or ""
         return spec

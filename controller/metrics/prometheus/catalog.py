@@ -262,7 +262,8 @@ class Catalog:
                     if await self.server.has_series(add_matchers(rule.series_query, (*name, *matchers)), self.start_s):
                         found.append(MetricDefinition(series, rule, mapping))
             except PrometheusError as error:
-                errors.append(PrometheusError(f"{describe_rule(rule.line, rule.location)}: {error}", error.cause))
+                source = describe_rule(rule.line, rule.location, is_from_helm=rule.is_from_helm)
+                errors.append(PrometheusError(f"{source}: {error}", error.cause))
                 failed.add(rule.series_query)
         return found
 

@@ -88,7 +88,7 @@ class DiscoveryRule(msgspec.Struct, frozen=True):
     """One entry of `rules` or `externalRules`, like prometheus-adapter's type of the same name.
 
     `name_matchers` are the conditions that `series_query` puts on the series name, and `series_name` is the only name
-    that it can match, or "". `location` tells users where to edit the rule.
+    that it can match, or "". `location` tells users where to edit the rule: in a Helm value, or else in a file.
     """
 
     series_query: str
@@ -101,6 +101,7 @@ class DiscoveryRule(msgspec.Struct, frozen=True):
     template: Template
     line: int
     location: str
+    is_from_helm: bool
 
     def check_external(self) -> str:
         """Return why External queries fail, or "". As in prometheus-adapter, the file's other rules still work."""
@@ -162,6 +163,7 @@ class UsageRule(msgspec.Struct, frozen=True):
     container_label: str
     line: int
     location: str
+    is_from_helm: bool
 
 
 class UsageRules(msgspec.Struct, frozen=True):
@@ -323,6 +325,7 @@ class _Reader:
             self._template(node, query, QUERY_FIELDS, "metricsQuery"),
             node.start_mark.line + 1,
             self.locate(node, path),
+            is_from_helm=bool(self._helm_value),
         )
 
     def usage(self, node: yaml.Node, path: str) -> UsageRules:
@@ -348,6 +351,7 @@ class _Reader:
             self.text(fields.get("containerLabel")),
             node.start_mark.line + 1,
             self.locate(node, path),
+            is_from_helm=bool(self._helm_value),
         )
 
     def _mapping(self, node: yaml.Node | None) -> ResourceMapping:

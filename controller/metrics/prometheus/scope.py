@@ -29,6 +29,7 @@ class Scope(msgspec.Struct, frozen=True, gc=False):
         rule_line: The line of the rule that the query comes from, or None.
         template: The query template of that rule. Only the administrator can write selectors into it.
         rule_location: The place where users edit that rule.
+        is_from_helm: Whether that place is a Helm value.
     """
 
     namespace: str
@@ -36,6 +37,7 @@ class Scope(msgspec.Struct, frozen=True, gc=False):
     rule_line: int | None = None
     template: str = ""
     rule_location: str = ""
+    is_from_helm: bool = False
 
 
 UNRESTRICTED: Final = Scope("", "")
@@ -50,9 +52,9 @@ class ScopedQuery(msgspec.Struct, frozen=True, gc=False):
     labels: tuple[str, ...] = ()
 
 
-def describe_rule(line: int, location: str) -> str:
+def describe_rule(line: int, location: str, *, is_from_helm: bool) -> str:
     """Name a rule for an HPA's author. The lines of a file that the chart rendered mean nothing to its user."""
-    return f"the rule {location}" if location.startswith("in ") else f"the rule at line {line}"
+    return f"the rule {location}" if is_from_helm else f"the rule at line {line}"
 
 
 @contextmanager
@@ -73,9 +75,8 @@ def enforce_scope(query: ScopedQuery) -> Iterator[None]:
         if line is None or not error.is_query_error:
             raise
         message = _LABEL_SETS.sub("{…}; run the query in Prometheus to see the labels", str(error))
-        raise PrometheusError(
-            f"{describe_rule(line, query.scope.rule_location)}: {message}", f"{error.cause} {line}", is_query_error=True
-        ) from error
+        rule = describe_rule(line, query.scope.rule_location, is_from_helm=query.scope.is_from_helm)
+        raise PrometheusError(f"{rule}: {message}", f"{error.cause} {line}", is_query_error=True) from error
 
 
 def _check_namespace(query: ScopedQuery) -> None:

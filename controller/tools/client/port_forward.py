@@ -136,6 +136,6 @@ async def _read_data_channel(
             if len(errors) > _PORT_BYTES:
                 raise ServerFailure(" ".join(errors[_PORT_BYTES:].decode(errors="replace").split()), 0)
         elif channel == _DATA_CHANNEL:
-            skip_bytes, data = max(0, skip_bytes - len(data)), data[skip_bytes:]
-            if data:
-                yield data
+            if payload := data[skip_bytes:]:
+                yield payload
+            skip_bytes = max(0, skip_bytes - len(data))

@@ -171,7 +171,8 @@ class _Tunnel:
         app = web.Application()
         app.router.add_route("*", self._prefix + "/{path:.+}", self._forward)
         async with AsyncExitStack() as stack:
-            await (runner := web.AppRunner(app, access_log=None)).setup()
+            runner = web.AppRunner(app, access_log=None)
+            await runner.setup()
             stack.push_async_callback(runner.cleanup)
             await web.TCPSite(runner, "127.0.0.1", 0).start()
             yield f"http://127.0.0.1:{runner.addresses[0][1]}{self._prefix}"

@@ -63,8 +63,8 @@ class EvidenceCache:
         return self._snapshot
 
     async def _refresh(self, hpas: Sequence[HorizontalPodAutoscaler]) -> None:
-        snapshot = await _gather_evidence(hpas, self._sync_log, self._client, self._now)
-        self._snapshot, self._gathered_ns = snapshot, self._now().monotonic_ns
+        self._snapshot = await _gather_evidence(hpas, self._sync_log, self._client, self._now)
+        self._gathered_ns = self._now().monotonic_ns
 
 
 async def _gather_evidence(

@@ -19,7 +19,7 @@ class Fix(Enum):
     TESTED = auto()
     """A test applies the printed snippet on a real control plane. A finding without a snippet is still a decision."""
     DECISION = auto()
-    """The right change depends on what the user wants, so the output marks it as the user's decision."""
+    """The right change depends on what the user wants. JSON output marks it with `decision`."""
 
 
 class Trait(Flag):

@@ -31,6 +31,7 @@ class Finding(msgspec.Struct, frozen=True):
         link: The link that is broken. `diagnose` takes it from the code unless the rule sets it.
         is_inferred: Whether the finding is a possible cause instead of an observed fact.
         snippet: A command or YAML that applies the remedy, or "". It is printed without wrapping.
+        needs_review: Whether only `doctor`, which asks Prometheus for the series, can say more.
     """
 
     code: Code
@@ -45,6 +46,7 @@ class Finding(msgspec.Struct, frozen=True):
     link: Link = ""
     is_inferred: bool = False
     snippet: str = ""
+    needs_review: bool = False
 
     @property
     def is_decision(self) -> bool:
@@ -81,6 +83,7 @@ class ReportedFinding(msgspec.Struct, frozen=True, kw_only=True):
         container: The container to change, or "".
         remedy: The fix, or "" if the evidence supports none.
         is_decision: Whether the remedy needs a person's judgment, instead of being a tested action.
+        needs_review: Whether only `doctor`, which asks Prometheus for the series, can say more.
     """
 
     severity: Severity = "problem"
@@ -94,6 +97,7 @@ class ReportedFinding(msgspec.Struct, frozen=True, kw_only=True):
     snippet: str = ""
     container: str = ""
     is_decision: bool = msgspec.field(default=False, name="decision")
+    needs_review: bool = msgspec.field(default=False, name="needsReview")
 
     @classmethod
     def from_finding(cls, finding: Finding) -> "ReportedFinding":
@@ -107,7 +111,9 @@ class ReportedFinding(msgspec.Struct, frozen=True, kw_only=True):
 
     def format_fix(self) -> list[str]:
         """Return the line with the remedy, followed by the snippet's lines, which are indented by two spaces."""
-        remedy = [f"fix{' (your decision)' if self.is_decision else ''}: {self.remedy}"] if self.remedy else []
+        if self.needs_review:
+            return ["next step: `kubectl hpa doctor` examines the series in Prometheus"]
+        remedy = [f"fix: {self.remedy}"] if self.remedy else []
         return [*remedy, *(f"  {line}" for line in self.snippet.splitlines())]
 
 

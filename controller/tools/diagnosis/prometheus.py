@@ -37,8 +37,6 @@ _NO_VALUE: Final = {
     Code.API_MISSING,
 }
 _NO_PROBE: Final = QueryProbe()
-RUN_DOCTOR: Final = "run `kubectl hpa doctor`, which derives a query from the series and tests it"
-"""The remedy of the faults that only the resolver can fix. `doctor` replaces it with the resolver's result."""
 
 
 def check_query_annotation(hpa: Autoscaler, manifest: Mapping[str, Any]) -> Iterator[Finding]:
@@ -83,10 +81,17 @@ def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
     reading = inputs.observation.readings[index]
     is_probed = any(trace.probe and trace.probe.unmatched for trace in reading.queries)
     if isinstance(reading, ReadFailure) and reading.lookup_error and not is_probed:
-        remedy = _CHECK_CONNECTION if reading.kind == "unavailable" else RUN_DOCTOR
+        is_unavailable = reading.kind == "unavailable"
+        remedy = _CHECK_CONNECTION if is_unavailable else ""
         # With a fallback source, the metric may never have been meant to come from Prometheus.
         is_only_source = reading.origin == "prometheus" or any(text in reading.message for text in NOT_INSTALLED)
-        yield Finding(Code.PROMETHEUS_NO_RULE, reading.lookup_error, remedy, "problem" if is_only_source else "advice")
+        yield Finding(
+            Code.PROMETHEUS_NO_RULE,
+            reading.lookup_error,
+            remedy,
+            "problem" if is_only_source else "advice",
+            needs_review=not is_unavailable,
+        )
         return
     # Resource rules send a query for CPU and one for memory, whichever of the two the metric uses.
     is_usage = bool(resource_name(metric)) and len(reading.queries) > 1
@@ -94,7 +99,7 @@ def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
         query = f"the query for {resource if is_usage else metric_name(metric)} in {describe_source(trace)}"
         probe = trace.probe or _NO_PROBE
         if matchers := trace.ignored.get("selector"):
-            yield report_ignored_selector(query, matchers, RUN_DOCTOR)
+            yield replace(report_ignored_selector(query, matchers), needs_review=True)
         if trace.colliding:
             used, *others = trace.colliding
             text = f"{query} reads the series {used}, but {' and '.join(others)} would have the same metric name"
@@ -145,7 +150,7 @@ def _report_empty(query: str, metric: MetricSpec, trace: QueryTrace, inputs: Syn
     text += _describe_empty(metric, probe)
     if isinstance(scale, Scale) and scale.replicas > inputs.autoscaler.replicas_min:
         text += "; scale-down is blocked while a metric is missing"
-    return Finding(code, text, "" if resource_name(metric) else RUN_DOCTOR)
+    return Finding(code, text, "", needs_review=not resource_name(metric))
 
 
 def _describe_empty(metric: MetricSpec, probe: QueryProbe) -> str:
@@ -217,8 +222,9 @@ def _check_missing_pods(query: str, trace: QueryTrace, inputs: SyncInputs, readi
         yield Finding(
             Code.PROMETHEUS_PODS_MISSING,
             f"{query} returned no series for {missing} of {len(pods)} pods, although they are ready",
-            RUN_DOCTOR,
+            "",
             "advice" if reading.samples else "problem",
+            needs_review=True,
         )
 
 
@@ -234,7 +240,7 @@ def apply_reviews(findings: Sequence[Finding], reviews: Mapping[str, Review]) ->
     for item in findings:
         skipped = reviews[item.about].skipped if item.about in reviews else ""
         text = f"{item.text}; {skipped}" if skipped else item.text
-        result.append(replace(item, text=text, remedy="") if item.remedy == RUN_DOCTOR else item)
+        result.append(replace(item, text=text, needs_review=False) if item.needs_review else item)
     for key, review in reviews.items():
         codes = {item.code for item in review.findings}
         result = [item for item in result if item.about != key or item.code not in codes]
@@ -243,7 +249,8 @@ def apply_reviews(findings: Sequence[Finding], reviews: Mapping[str, Review]) ->
         for name, repair in review.repairs.items():
             finding = replace(repair, about=key, link="metric", text=f"{name} does not measure the load: {repair.text}")
             if failures:  # The sync's evidence says why the present query fails.
-                failure = result[index := failures.pop(0)]
+                index = failures.pop(0)
+                failure = result[index]
                 remedy = repair.remedy or failure.remedy
                 snippet = repair.snippet or failure.snippet
                 result[index] = replace(

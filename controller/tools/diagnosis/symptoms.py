@@ -48,7 +48,9 @@ def check_progress(sync: DecidedSync, earlier: Sequence[DecidedSync], findings: 
     # The status reaches further back than the syncs, and it is the only history of the built-in controller.
     if limited is not None and limited.changed_ns and limited.reason in _LIMITED_REASONS[direction] and not sync.change:
         since_ns = min(since_ns, max(limited.changed_ns, status.last_scale_ns or 0))
-    window_ns = 0 if windows is None else (windows.up_window_ns or 0) if direction > 0 else windows.down_window_ns
+    window_ns = 0
+    if windows is not None:
+        window_ns = (windows.up_window_ns or 0) if direction > 0 else windows.down_window_ns
     reason, remedy = _HOLDS.get(limit, ("", ""))
     if limit == "rate" and (disabled := find_disabled_direction(sync.hpa, sync.decision)):
         field = f"behavior.{disabled}.selectPolicy"

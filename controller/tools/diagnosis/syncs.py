@@ -26,7 +26,6 @@ from controller.api.spec import (
 )
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, suggest_safeguard
-from controller.tools.diagnosis.prometheus import RUN_DOCTOR
 from controller.tools.diagnosis.snapshot import TEMPLATE_HASH_LABELS, DecidedSync, Workload
 from controller.tools.formatting import (
     describe_negative_series,
@@ -392,8 +391,8 @@ def _check_duplicates(sync: DecidedSync, index: int) -> Iterator[Finding]:
     if label == "container":
         text = f'{source} adds each pod\'s total (container "", which is not in the pod) to its containers'
         text += ", so it counts the usage twice"
-    remedy = f"add {matcher} to the query" if label == "container" and resource_name(metric) else RUN_DOCTOR
-    yield Finding(Code.METRIC_COUNTED_TWICE, text, remedy)
+    remedy = f"add {matcher} to the query" if label == "container" and resource_name(metric) else ""
+    yield Finding(Code.METRIC_COUNTED_TWICE, text, remedy, needs_review=not remedy)
 
 
 def _check_counter(
@@ -416,7 +415,7 @@ def _check_counter(
     series = probe.series or name
     if reading.queries:
         text = f"the query for {name} in {describe_source(trace)} reads {series} without rate(), and {evidence}"
-        yield Finding(Code.PROMETHEUS_RAW_COUNTER, text, RUN_DOCTOR, is_inferred=not is_declared)
+        yield Finding(Code.PROMETHEUS_RAW_COUNTER, text, "", is_inferred=not is_declared, needs_review=True)
     else:  # The source's query is unknown, and a backlog that the pods cannot keep up with looks the same.
         advice = (
             "if it is a counter, scale on its rate; if it is a backlog that the pods cannot drain, raise maxReplicas"

@@ -201,7 +201,8 @@ def _spread(total_milli: int, shares: Mapping[str, int]) -> dict[str, int]:
         return {}
     total_shares = sum(shares.values())
     if total_shares <= 0 or min(shares.values()) < 0:
-        shares, total_shares = dict.fromkeys(shares, 1), len(shares)
+        shares = dict.fromkeys(shares, 1)
+        total_shares = len(shares)
     spread = {pod: total_milli * share // total_shares for pod, share in shares.items()}
     rest = total_milli - sum(spread.values())
     for pod in list(spread)[:rest]:

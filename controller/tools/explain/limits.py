@@ -9,7 +9,7 @@ from controller.algorithm.history import History, Recommendation, ScaleEvent
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Decision
 from controller.api.spec import Policy
-from controller.tools.formatting import format_duration, format_time, to_wall_ns
+from controller.tools.formatting import format_duration, format_time, plural, to_wall_ns
 from controller.tools.summary import find_disabled_direction, limited_by
 from controller.util.timestamps import NANOSECONDS
 
@@ -114,7 +114,7 @@ def _describe_policies(inputs: SyncInputs, decision: Decision, limit: Limit) -> 
 
 def _describe_policy(details: PolicyLimit) -> str:
     policy = details.policy
-    unit = "%" if policy.type == "Percent" else " pod" if policy.value == 1 else " pods"
+    unit = "%" if policy.type == "Percent" else f" {plural('pod', policy.value)}"
     return (
         f"{policy.value}{unit} per {format_duration(policy.period_s * NANOSECONDS)}: "
         f"allows {details.bound}, from {details.period_start_replicas} at the start of the period"

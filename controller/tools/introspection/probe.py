@@ -210,7 +210,8 @@ class _Inspection:
                 # A query that HPAs share has no matcher for the objects.
                 matchers = [item for item in matchers if subject.get_role(item) != "objects"]
                 matchers.append(_match_any(subject.label, subject.names))
-            if (probe := await self._find_unmatched(subject, matchers, probe)).unmatched:
+            probe = await self._find_unmatched(subject, matchers, probe)
+            if probe.unmatched:
                 return probe
         if await self._query(subject, promql):
             return probe  # The data arrived after the sync.

@@ -112,12 +112,11 @@ def _check_server_fields(manifest: dict[str, Any]) -> Iterator[Finding]:
     status = any(manifest["status"].values())
     names = [name for name in _SERVER_FIELDS if name in manifest["metadata"]]
     if status and "uid" in names:
-        *most, last = (*names, "status")
         yield _warn(
             Code.SERVER_FIELD,
             ("metadata", names[0]),
             "this looks like `kubectl get` output",
-            f"remove {', '.join(most)} and {last} before applying it",
+            f"remove {', '.join(names)} and status before applying it",
         )
         return
     if status:

@@ -212,7 +212,8 @@ def _parse_stream(text: str) -> Iterator[Node | ParseError]:
                 )
                 count += 1
                 yield _find_encoding_error(text[position:end], line) or node
-                position, line = end, line + text.count("\n", position, end)
+                line += text.count("\n", position, end)
+                position = end
             except ParseError as error:
                 failure = error
         if count > 1:

@@ -15,7 +15,7 @@ from controller.metrics.options import ServerSettings, SourceSettings
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
-from controller.tools.diagnosis.prometheus import RUN_DOCTOR, apply_reviews, check_queries
+from controller.tools.diagnosis.prometheus import apply_reviews, check_queries
 from controller.tools.diagnosis.snapshot import Review
 from controller.tools.doctor.review import Context, review_hpa
 from controller.tools.resolver.model import UnresolvedError, Workload
@@ -86,7 +86,7 @@ async def diagnose_ignored_selector(gauges: Gauges, query: str) -> tuple[Finding
 @pytest.mark.parametrize(("query", "total"), [("sum(depth)", 30), ("2 * sum(depth)", 60)])
 async def test_fix_for_ignored_selector_is_run_and_reads_the_selected_queue(query: str, total: int) -> None:
     of_sync, of_doctor = await diagnose_ignored_selector(EXPORTER, query)
-    assert of_sync.remedy == RUN_DOCTOR
+    assert of_sync.needs_review
     assert f"({total} in total)" in of_doctor.remedy
     assert 'queue="mail"' in of_doctor.snippet
 

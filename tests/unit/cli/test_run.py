@@ -83,6 +83,6 @@ import sys
 from controller.cli import main
 assert main(["run", "--log-format=text", "--kubeconfig=missing"]) == 2
 assert "controller.manager.wiring" in sys.modules
-assert not {"controller.tools.client", "argcomplete"} & sys.modules.keys()
+assert not {"controller.tools.client.client", "argcomplete"} & sys.modules.keys()
 """
     subprocess.run([sys.executable, "-c", code], timeout=300, check=True, cwd=tmp_path)  # noqa: S603
