@@ -64,7 +64,6 @@ class SyncRecord(msgspec.Struct, frozen=True):
         now, concluded: The times passed to `decide` and `conclude`.
         write: The result of the scale write, or None if there was no write.
         blocked: The reason that writes were blocked, or None.
-        restored: Whether `history` was restored from a checkpoint.
         settings: The settings used, which change when the cluster is upgraded.
     """
 
@@ -77,7 +76,6 @@ class SyncRecord(msgspec.Struct, frozen=True):
     result: SyncResult
     concluded: Now
     blocked: BlockReason | None = None
-    restored: bool = False
     settings: Settings = Settings()
 
     @property

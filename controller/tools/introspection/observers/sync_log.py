@@ -205,7 +205,7 @@ class SyncLog:
         previous, previous_ns = self._replicas.pop(key, (current, 0))
         if not isinstance(sync.write, WriteFailed):  # A write that timed out may have been applied all the same.
             self._replicas[key] = current if sync.result.scaled_to is None else sync.result.scaled_to, now_ns
-        if previous_ns and (sync.history.recommendations is None or sync.restored):  # The first sync of a leader term.
+        if previous_ns and sync.history.recommendations is None:  # The first sync of a leader term.
             note = "another replica was the leader, or none"
             since = format_rfc3339_ms(previous_ns + 1_000_000)
             return HistoryEntry(
