@@ -156,8 +156,9 @@ class QueryTrace(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """A PromQL query as it was sent, and facts about its result. It never affects decisions.
 
     Attributes:
-        rule_line: The rule's line in the rules file, or None for a query annotation.
+        rule_line: The rule's line in the rules file, or None for an annotated or configured query.
         rule_location: The rule's place at the time of the sync, such as `at rules.yaml:7`, or "" if it is unknown.
+        value_path: The chart value that holds a configured query, such as `prometheus.queries.shop.backlog`, or "".
         is_shared: Whether the query selected all objects of the namespace. The other fields then describe only the
             part of the result that belongs to this HPA.
         series_count: The size of the result, or None if the request failed.
@@ -177,6 +178,7 @@ class QueryTrace(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     is_shared: bool = False
     probe: QueryProbe | None = None
     rule_location: str = ""
+    value_path: str = ""
     colliding: tuple[str, ...] = ()
 
 

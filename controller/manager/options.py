@@ -340,7 +340,8 @@ class Options:
     def served_families(self) -> tuple[Family, ...]:
         """The families whose metrics API this process serves."""
         requested = (self.metrics_api_groups or _SERVABLE) if self.metrics_api_cert_dir else ()
-        empty = () if self.serves_annotations else self.sources.from_apis
+        serves_queries = self.serves_annotations or bool(self.sources.queries_file)
+        empty = () if serves_queries else self.sources.from_apis
         return tuple(family for family in _SERVABLE if family in requested and family not in empty)
 
     @property

@@ -23,7 +23,7 @@ from controller.util.flags import Flag, go_bool, int_between, non_negative_secon
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]+")
 _OPTION: Final = re.compile(r"([A-Za-z0-9_-]+)\.([^=\s]+)=(.*)", re.DOTALL)
-_LABEL: Final = re.compile(r"(?!__)[a-zA-Z_][a-zA-Z0-9_]*")
+_LABEL: Final = re.compile(r"(?!__)[a-zA-Z_][a-zA-Z0-9_.]*")
 _HEADER: Final = re.compile(r"([^=\s]+)=(.*)")
 
 
@@ -141,7 +141,7 @@ _QUERY_MATCHER: Final = Flag(
     "--query-matcher",
     _parse_matcher,
     None,
-    "matcher to add to every selector of annotated queries, such as cluster=eu (repeatable)",
+    "matcher to add to every selector of annotated and configured queries, such as cluster=eu (repeatable)",
     "LABEL=VALUE",
     action="append",
 )
@@ -151,6 +151,13 @@ _SAMPLE_FLAGS: Final = {
         go_bool,
         "true",
         f"with --prometheus-url, allow PromQL in the {ANNOTATION} annotation, restricted to the HPA's namespace",
+    ),
+    "queries_file": Flag(
+        "--prometheus-queries",
+        str,
+        "",
+        "JSON file with PromQL by namespace and metric name; these queries may read all namespaces",
+        "FILE",
     ),
     "sample_times": Flag(
         "--prometheus-sample-times",

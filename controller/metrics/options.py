@@ -96,7 +96,8 @@ class SourceSettings(msgspec.Struct, frozen=True):
         series_age_max_s: How far back series discovery looks.
         options: Options of plug-ins, by source name.
         query_annotations: Whether HPAs may supply PromQL in an annotation. It needs `prometheus`.
-        query_policy: The restrictions of that PromQL.
+        query_policy: The restrictions of that PromQL. Its matchers also apply to configured queries.
+        queries_file: The path of the configured queries, or empty. It needs `prometheus`.
         sample_times: Whether to query Prometheus for sample timestamps. None means only if a decision uses them.
         share_queries: Whether the HPAs of a namespace may share the query of a rule.
         sample_age_max_s: Older samples count as missing. 0 disables the limit.
@@ -110,6 +111,7 @@ class SourceSettings(msgspec.Struct, frozen=True):
     options: Mapping[str, Mapping[str, str]] = {}
     query_annotations: bool = False
     query_policy: QueryPolicy = DEFAULT_POLICY
+    queries_file: str = ""
     sample_times: bool | None = None
     share_queries: bool = True
     sample_age_max_s: float = 0.0

@@ -13,12 +13,14 @@ from controller.metrics.external import ExternalMetricsClient
 from controller.metrics.heapster import HeapsterMetricsClient
 from controller.metrics.options import API, FAMILIES, HEAPSTER, PROMETHEUS, Family, SourceSettings
 from controller.metrics.plugins import load_plugin
-from controller.metrics.prometheus.annotated import AnnotationMetricsClient, PodLister
+from controller.metrics.prometheus.annotated import AnnotationMetricsClient
 from controller.metrics.prometheus.catalog import Catalog
 from controller.metrics.prometheus.client import PrometheusMetricsClient
+from controller.metrics.prometheus.configured import ConfiguredMetricsClient, ConfiguredQueries, read_configured_queries
+from controller.metrics.prometheus.evaluation import PodLister
 from controller.metrics.prometheus.history import LoadHistory
 from controller.metrics.prometheus.mapper import ResourceMapper
-from controller.metrics.prometheus.rules import read_rules
+from controller.metrics.prometheus.rules import AdapterRules, read_rules
 from controller.metrics.prometheus.runner import QueryRunner
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.metrics.resource import PodCounter, ResourceMetricsClient
@@ -47,63 +49,98 @@ class Dependencies(msgspec.Struct, frozen=True, kw_only=True):
     whole_cluster: bool = False
 
 
-def build_metrics_router(settings: SourceSettings, deps: Dependencies) -> MetricsRouter:
+def build_metrics_router(
+    settings: SourceSettings,
+    deps: Dependencies,
+    *,
+    rules: AdapterRules | None = None,
+    queries: ConfiguredQueries | None = None,
+) -> MetricsRouter:
     """Build the configured clients and their router.
 
+    Args:
+        settings: The sources of each metric family.
+        deps: The collaborators of the clients.
+        rules: The rules of the `prometheus` source. None reads `settings.rules_file`.
+        queries: The configured queries. None reads `settings.queries_file`, if it is set.
+
     Raises:
-        ConfigurationError: The Prometheus rules or a plug-in are invalid.
+        ConfigurationError: The rules, the file of queries or a plug-in are invalid.
     """
     time_s = asyncio.get_running_loop().time
-    period_s = deps.period_s
-    ttl_s = cache_ttl_s(deps.period_s)
-    resource = ResourceMetricsClient(
-        deps.client,
-        time_s,
-        period_s,
-        deps.pod_counter,
-        whole_cluster=deps.whole_cluster,
-        stale_s=stale_window_s(period_s),
+    logger = ThrottledLogger("all", time_s)
+    ages = SampleAgeFilter(lambda: deps.clock.now().wall_ns, deps.monitor, settings.sample_age_max_s)
+    if settings.prometheus is None:
+        return MetricsRouter(_build_chains(settings, deps, None), logger=logger, ages=ages)
+
+    # All Prometheus clients share one connection pool, bulkhead and cache.
+    runner = QueryRunner(PrometheusServer(settings.prometheus), time_s, deps.period_s, settings)
+    policy = settings.query_policy
+    if queries is None:
+        queries = read_configured_queries(settings.queries_file) if settings.queries_file else {}
+    configured = ConfiguredMetricsClient(runner, deps.pods, queries, policy)
+    annotated = AnnotationMetricsClient(runner, deps.pods, policy) if settings.query_annotations else None
+    by_rules = build_rules_client(runner, settings, deps, rules) if settings.uses_prometheus else None
+
+    return MetricsRouter(
+        _build_chains(settings, deps, by_rules),
+        logger=logger,
+        ages=ages,
+        annotated=annotated,
+        configured=configured,
+        history=LoadHistory(runner.server, by_rules.render_rule if by_rules else None, policy, configured),
+        prometheus=runner.server,
+        by_rules=by_rules,
+        policy=policy,
     )
-    api: dict[str, MetricsClient] = {
-        "resource": resource,
-        "custom": CustomMetricsClient(deps.client, deps.discovery, time_s, ttl_s, version_ttl_s=period_s),
-        "external": ExternalMetricsClient(deps.client, time_s, ttl_s),
-    }
-    shared: dict[str, MetricsClient] = {}
-    annotated = history = server = by_rules = None
-    if settings.prometheus is not None:
-        # Rules and annotations share one connection pool, bulkhead and cache.
-        server = PrometheusServer(settings.prometheus)
-        runner = QueryRunner(server, time_s, period_s, settings)
-        if settings.uses_prometheus:
-            shared[PROMETHEUS] = by_rules = build_rules_client(runner, settings, deps)
-        annotated = (
-            AnnotationMetricsClient(runner, deps.pods, settings.query_policy) if settings.query_annotations else None
-        )
-        history = LoadHistory(runner.server, by_rules.render_rule if by_rules else None, settings.query_policy)
-    for name in {name for family in FAMILIES for name in settings.chain(family)} - {API, PROMETHEUS}:
+
+
+def _build_chains(
+    settings: SourceSettings, deps: Dependencies, by_rules: PrometheusMetricsClient | None
+) -> dict[Family, Chain]:
+    """Build the clients of each family. Except for `api`, a source has one client for all families."""
+    shared: dict[str, MetricsClient] = {} if by_rules is None else {PROMETHEUS: by_rules}
+    names = {name for family in FAMILIES for name in settings.chain(family)}
+    for name in names - {API, PROMETHEUS}:
         if name == HEAPSTER:
             shared[name] = HeapsterMetricsClient(deps.client, deps.pods, deps.clock)
         else:
             shared[name] = load_plugin(name, settings.options.get(name, {}))
-    chains: dict[Family, Chain] = {
+
+    api = _build_api_clients(deps)
+    return {
         family: [(name, api[family] if name == API else shared[name]) for name in settings.chain(family)]
         for family in FAMILIES
     }
-    ages = SampleAgeFilter(lambda: deps.clock.now().wall_ns, deps.monitor, settings.sample_age_max_s)
-    logger = ThrottledLogger("all", time_s)
-    return MetricsRouter(
-        chains, logger=logger, ages=ages, annotated=annotated, history=history, prometheus=server, by_rules=by_rules
+
+
+def _build_api_clients(deps: Dependencies) -> dict[Family, MetricsClient]:
+    time_s = asyncio.get_running_loop().time
+    ttl_s = cache_ttl_s(deps.period_s)
+    resource = ResourceMetricsClient(
+        deps.client,
+        time_s,
+        deps.period_s,
+        deps.pod_counter,
+        whole_cluster=deps.whole_cluster,
+        stale_s=stale_window_s(deps.period_s),
     )
+    return {
+        "resource": resource,
+        "custom": CustomMetricsClient(deps.client, deps.discovery, time_s, ttl_s, version_ttl_s=deps.period_s),
+        "external": ExternalMetricsClient(deps.client, time_s, ttl_s),
+    }
 
 
-def build_rules_client(runner: QueryRunner, settings: SourceSettings, deps: Dependencies) -> PrometheusMetricsClient:
-    """Build the client for the rules file. Raise RulesError if the file is invalid."""
+def build_rules_client(
+    runner: QueryRunner, settings: SourceSettings, deps: Dependencies, rules: AdapterRules | None = None
+) -> PrometheusMetricsClient:
+    """Build the client for `rules`, by default those of the rules file. Raise RulesError if the file is invalid."""
     mapper = ResourceMapper(deps.client, asyncio.get_running_loop().time)
     catalog = Catalog(
         runner.server,
         mapper.names,
-        read_rules(settings.rules_file),
+        read_rules(settings.rules_file) if rules is None else rules,
         deps.clock,
         runner.logger,
         relist_s=settings.relist_s,

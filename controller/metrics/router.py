@@ -18,10 +18,11 @@ from controller.metrics.client import (
     ObjectQuery,
     ResourceQuery,
 )
-from controller.metrics.options import API, PROMETHEUS, Family
+from controller.metrics.options import API, DEFAULT_POLICY, PROMETHEUS, Family, QueryPolicy
 from controller.metrics.prometheus.annotated import AnnotationMetricsClient
 from controller.metrics.prometheus.catalog import RETRY_S
 from controller.metrics.prometheus.client import PrometheusMetricsClient
+from controller.metrics.prometheus.configured import ConfiguredMetricsClient
 from controller.metrics.prometheus.history import LoadHistory
 from controller.metrics.prometheus.listing import list_metrics
 from controller.metrics.prometheus.runner import trace_read
@@ -34,6 +35,9 @@ from controller.util.timestamps import NANOSECONDS
 _AGE_FLAG: Final = "--max-sample-age"
 ANNOTATED: Final = "annotation"
 """The source name reported for PromQL from HPA annotations."""
+
+CONFIGURED: Final = "configured"
+"""The source name reported for PromQL from the chart value `prometheus.queries`."""
 
 _FAMILIES: Final[dict[type, Family]] = {ResourceQuery: "resource", ExternalQuery: "external"}
 _LEAVES_PATH: Final = re.compile(r"(?:^|[/\\])\.\.?(?:$|[/\\;])|%")
@@ -107,27 +111,36 @@ class MetricsRouter:
         logger: ThrottledLogger,
         ages: SampleAgeFilter,
         annotated: AnnotationMetricsClient | None = None,
+        configured: ConfiguredMetricsClient | None = None,
         history: LoadHistory | None = None,
         prometheus: PrometheusServer | None = None,
         by_rules: PrometheusMetricsClient | None = None,
+        policy: QueryPolicy = DEFAULT_POLICY,
     ) -> None:
-        """Create a router. Queries with PromQL go to `annotated`, and fail if it is None."""
+        """Create a router. `configured` comes first. Other queries with PromQL need `annotated`."""
+        self.policy = policy
         self.history = history
         self.prometheus = prometheus
         self.by_rules = by_rules
         self._ages = ages
         self._annotated = annotated
+        self._configured = configured
         self._chains = chains
         self._logger = logger
 
     async def read(self, query: MetricQuery) -> Reading:
         """Read a metric. Only `MetricNotFound` falls back to the next client; a failure does not."""
         family = _FAMILIES.get(type(query), "custom")
-        chain = self._chains[family]
+        if self._configured is not None and not isinstance(query, ResourceQuery) and self.is_configured(query):
+            return self._postprocess(
+                family, CONFIGURED, query.namespace, await trace_read(self._configured.read(query))
+            )
         if not isinstance(query, ResourceQuery) and query.promql is not None:
             if self._annotated is None:
                 return ReadFailure("query annotations are disabled; set --allow-query-annotations")
             return self._postprocess(family, ANNOTATED, query.namespace, await trace_read(self._annotated.read(query)))
+
+        chain = self._chains[family]
         result = await self._read_chain(family, chain, query)
         if isinstance(result, MetricNotFound):
             names = [name for name, _ in chain]
@@ -139,10 +152,14 @@ class MetricsRouter:
             )
         return result
 
+    def is_configured(self, query: NamedQuery) -> bool:
+        """Return whether the metric has a configured query, which outranks annotations and all sources."""
+        return self._configured is not None and self._configured.provides(query)
+
     async def read_without_api(self, query: NamedQuery) -> MetricResult:
         """Read a metric for the served metrics APIs, which must never forward a request to themselves."""
         family = _FAMILIES.get(type(query), "custom")
-        if query.promql is not None:
+        if query.promql is not None or self.is_configured(query):
             return await self.read(query)
         if chain := [entry for entry in self._chains[family] if entry[0] != API]:
             return await self._read_chain(family, chain, query)
@@ -166,6 +183,11 @@ class MetricsRouter:
             return None, min(RETRY_S, ttl_s)
         names = (f"{item.resource}/{item.metric}" if item.resource else item.metric for item in found.items)
         return list(dict.fromkeys(names)), ttl_s
+
+    def list_configured(self, family: Family) -> list[str]:
+        """List the configured queries, named as in API discovery. A query has no type, so both families list it."""
+        names = [] if self._configured is None else self._configured.list_names()
+        return [name.lower() if family == "external" else f"pods/{name}" for name in names]
 
     async def _read_chain(self, family: Family, chain: Chain, query: MetricQuery) -> MetricResult:
         unknown: list[str] = []

@@ -151,6 +151,8 @@ def _format_resource(name: str) -> str:
 
 def describe_source(trace: QueryTrace) -> str:
     """Name the place that defines a query."""
+    if trace.value_path:
+        return f"the chart value {trace.value_path}"
     if trace.rule_location:
         return f"the rule {trace.rule_location}"
     return "the HPA's annotation" if trace.rule_line is None else f"the rule at line {trace.rule_line}"

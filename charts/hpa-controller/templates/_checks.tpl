@@ -75,8 +75,8 @@
 {{- if and (has "prometheus" $sources) (not $prometheus.rules) (not $prometheus.existingRulesConfigMap) -}}
 {{- fail "the prometheus source needs rules that map series to metrics. Set rules or prometheus.existingRulesConfigMap." -}}
 {{- end -}}
-{{- if and (or $prometheus.queryNamespaceLabel $prometheus.queryMatchers) (not $prometheus.url) -}}
-{{- fail "prometheus.queryNamespaceLabel and prometheus.queryMatchers require prometheus.url. Example: http://prometheus-operated.monitoring:9090." -}}
+{{- if and (or $prometheus.queries $prometheus.queryNamespaceLabel $prometheus.queryMatchers) (not $prometheus.url) -}}
+{{- fail "prometheus.queries, prometheus.queryNamespaceLabel and prometheus.queryMatchers require prometheus.url. Example: http://prometheus-operated.monitoring:9090." -}}
 {{- end -}}
 {{- $rules := $prometheus.rules | default dict -}}
 {{- if and (pick $rules "rules" "externalRules" "resourceRules") (omit $rules "rules" "externalRules" "resourceRules") -}}
@@ -141,7 +141,7 @@
 {{- end -}}
 
 {{- define "hpa-controller.checks.arguments" -}}
-{{- $reserved := dict "feature-gates" "featureGates" "prometheus-nan-as-zero" "prometheus.nanAsZero" "shadow" "shadow" "shard" "shards" "total-shards" "shards" "leader-elect" "leaderElect" "leader-elect-resource-name" "leaderElectResourceName" "leader-elect-resource-namespace" "leaderElectResourceNamespace" "scale-reads" "scaleReads" "modes-configmap" "modesConfigMap" "namespaces" "namespaces" "metrics-source" "metricsSources" "prometheus-url" "prometheus.url" "allow-query-annotations" "prometheus.queryAnnotations" "query-namespace-label" "prometheus.queryNamespaceLabel" "query-matcher" "prometheus.queryMatchers" "prometheus-rules" "rules" "metrics-bind-address" "metrics.port" "health-probe-bind-address" "health.port" "metrics-secure" "metrics.secure" "metrics-cert-dir" "metrics.tlsSecretName" "metrics-api-bind-address" "metricsApi.port" "metrics-api-cert-dir" "metricsApi.tls" "metrics-api-groups" "metricsApi.custom or metricsApi.external" "log-level" "logLevel" "log-format" "logFormat" -}}
+{{- $reserved := dict "feature-gates" "featureGates" "prometheus-nan-as-zero" "prometheus.nanAsZero" "shadow" "shadow" "shard" "shards" "total-shards" "shards" "leader-elect" "leaderElect" "leader-elect-resource-name" "leaderElectResourceName" "leader-elect-resource-namespace" "leaderElectResourceNamespace" "scale-reads" "scaleReads" "modes-configmap" "modesConfigMap" "namespaces" "namespaces" "metrics-source" "metricsSources" "prometheus-url" "prometheus.url" "allow-query-annotations" "prometheus.queryAnnotations" "query-namespace-label" "prometheus.queryNamespaceLabel" "query-matcher" "prometheus.queryMatchers" "prometheus-queries" "prometheus.queries" "prometheus-rules" "rules" "metrics-bind-address" "metrics.port" "health-probe-bind-address" "health.port" "metrics-secure" "metrics.secure" "metrics-cert-dir" "metrics.tlsSecretName" "metrics-api-bind-address" "metricsApi.port" "metrics-api-cert-dir" "metricsApi.tls" "metrics-api-groups" "metricsApi.custom or metricsApi.external" "log-level" "logLevel" "log-format" "logFormat" -}}
 {{- range $value, $flag := include "hpa-controller.plainFlags" . | fromYaml -}}{{- $_ := set $reserved $flag $value -}}{{- end -}}
 {{- if .Values.prometheus.auth.existingSecret -}}
 {{- range list "token-file" "username" "password-file" -}}{{- $_ := set $reserved (print "prometheus-" .) "prometheus.auth" -}}{{- end -}}

@@ -107,6 +107,9 @@ leaderElectRetryPeriod: leader-elect-retry-period
 {{- range $name, $value := .Values.prometheus.queryMatchers }}
 - {{ printf "--query-matcher=%s=%s" $name (include "hpa-controller.scalar" $value) | quote }}
 {{- end }}
+{{- if .Values.prometheus.queries }}
+- "--prometheus-queries=/etc/hpa-controller/queries/queries.json"
+{{- end }}
 {{- if include "hpa-controller.rulesConfigMap" . }}
 - "--prometheus-rules=/etc/hpa-controller/metrics-rules/{{ if (.Values.prometheus.rules).existing }}config{{ else }}rules{{ end }}.yaml"
 {{- end }}

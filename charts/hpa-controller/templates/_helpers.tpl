@@ -127,6 +127,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- with include "hpa-controller.rulesConfigMap" . }}
 metrics-rules: {configMap: {name: {{ quote . }} } }
 {{- end }}
+{{- if .Values.prometheus.queries }}
+queries: {configMap: {name: {{ include "hpa-controller.suffixedName" (list . "queries") | quote }} } }
+{{- end }}
 {{- with .Values.metrics.tlsSecretName }}
 metrics-certificate: {secret: {secretName: {{ quote . }} } }
 {{- end }}

@@ -3,25 +3,44 @@
 {{- include "hpa-controller.suffixedName" (list . "metrics-api") -}}
 {{- end -}}
 
-{{/* The served metric families, as a JSON list. */}}
+{{/*
+The served metric families, as a JSON list.
+
+By default, a family is served if it has a source of its own. It is also served for annotated and configured queries,
+unless another server provides it. Adding a query or a rule therefore never removes a family.
+*/}}
 {{- define "hpa-controller.metricsApi.families" -}}
 {{- $families := list -}}
-{{- $annotations := and .Values.prometheus.url .Values.prometheus.queryAnnotations (eq (int .Values.shards) 1) -}}
-{{- /* Annotations alone enable both APIs, but never add an API to a release that already serves another source. */ -}}
-{{- $others := without (concat (.Values.metricsSources.custom | default list) (.Values.metricsSources.external | default list)) "api" -}}
+{{- $taken := list -}}
+{{- $prometheus := .Values.prometheus -}}
+{{- $isSharded := gt (int .Values.shards) 1 -}}
+{{- $hasAnnotations := and $prometheus.url $prometheus.queryAnnotations (not $isSharded) -}}
+{{- $rules := $prometheus.rules | default dict -}}
+{{- /* The rules in an existing ConfigMap are unknown, so they may include external rules. */ -}}
+{{- $lacksExternalRules := and $rules (not (or $rules.existing $rules.external $rules.externalRules)) -}}
 {{- range $family := list "custom" "external" -}}
 {{- $sources := without (get $.Values.metricsSources $family | default list) "api" -}}
-{{- /* Without external rules, leave that API to others, such as KEDA. The rules in an existing ConfigMap are unknown. */ -}}
-{{- $rules := $.Values.prometheus.rules | default dict -}}
-{{- $lacksRules := and (eq $family "external") $rules (not (or $rules.existing $rules.external $rules.externalRules)) -}}
-{{- if dig $family (or ($lacksRules | empty | ternary $sources (without $sources "prometheus")) (and $annotations (not $others))) $.Values.metricsApi -}}
-{{- if not (or $sources $annotations) -}}
+{{- $ownSources := $sources -}}
+{{- if and (eq $family "external") $lacksExternalRules -}}{{- $ownSources = without $sources "prometheus" -}}{{- end -}}
+{{- /* A shard lacks the pods that the custom API needs. */ -}}
+{{- $hasQueries := or $hasAnnotations (and $prometheus.queries (not (and $isSharded (eq $family "custom")))) -}}
+{{- if hasKey $.Values.metricsApi $family -}}
+{{- if get $.Values.metricsApi $family -}}
+{{- if not (or $sources $hasAnnotations $prometheus.queries) -}}
 {{- fail (printf "metricsApi.%s has nothing to serve. Set prometheus.url, or add a source other than api to metricsSources.%s." $family $family) -}}
 {{- end -}}
 {{- $families = append $families $family -}}
 {{- end -}}
+{{- else if $ownSources -}}
+{{- $families = append $families $family -}}
+{{- else if and $hasQueries (include "hpa-controller.metricsApi.otherOwner" (list $ $family)) -}}
+{{- $taken = append $taken $family -}}
+{{- else if $hasQueries -}}
+{{- $families = append $families $family -}}
 {{- end -}}
-{{- toJson $families -}}
+{{- end -}}
+{{- /* If other servers provide everything, keep the families, so that the error names their owner. */ -}}
+{{- toJson ($families | default $taken) -}}
 {{- end -}}
 
 {{- define "hpa-controller.checks.metricsApi" -}}
@@ -55,20 +74,38 @@
 {{- end -}}
 {{- end -}}
 
-{{/* Fail if an APIService exists and does not belong to this release. Takes (list $ name family). */}}
-{{- define "hpa-controller.metricsApi.checkOwner" -}}
+{{/* The other server that provides a family which this release would register, or nothing. Takes (list $ family). */}}
+{{- define "hpa-controller.metricsApi.otherOwner" -}}
 {{- $root := index . 0 -}}
-{{- $name := index . 1 -}}
-{{- $family := index . 2 -}}
-{{- with lookup "apiregistration.k8s.io/v1" "APIService" "" $name -}}
+{{- $family := index . 1 -}}
+{{- $owner := "" -}}
+{{- if $root.Values.metricsApi.createApiServices -}}
+{{- $isRegistered := false -}}
+{{- range $version := list "v1beta2" "v1beta1" -}}
+{{- with lookup "apiregistration.k8s.io/v1" "APIService" "" (printf "%s.%s.metrics.k8s.io" $version $family) -}}
+{{- $isRegistered = true -}}
 {{- $release := dig "metadata" "annotations" "meta.helm.sh/release-name" "" . -}}
 {{- $namespace := dig "metadata" "annotations" "meta.helm.sh/release-namespace" "" . -}}
-{{- if or (ne $release $root.Release.Name) (ne $namespace $root.Release.Namespace) -}}
-{{- $owner := printf "the Helm release %s in namespace %s" $release $namespace -}}
 {{- if not $release -}}
 {{- $owner = printf "the Service %s/%s" (dig "spec" "service" "namespace" "" .) (dig "spec" "service" "name" "" .) -}}
+{{- else if or (ne $release $root.Release.Name) (ne $namespace $root.Release.Namespace) -}}
+{{- $owner = printf "the Helm release %s in namespace %s" $release $namespace -}}
 {{- end -}}
-{{- fail (printf "the APIService %s belongs to %s, and only one server can provide it. Set metricsApi.%s=false to keep that server, or remove it first: see docs/guides/migrate-from-prometheus-adapter.md." $name $owner $family) -}}
 {{- end -}}
+{{- end -}}
+{{- /* Argo CD and `helm template` cannot look up objects, but can tell that KEDA is installed. */ -}}
+{{- $isUndecided := and (eq $family "external") (not $isRegistered) (not (hasKey $root.Values.metricsApi $family)) -}}
+{{- if and $isUndecided ($root.Capabilities.APIVersions.Has "keda.sh/v1alpha1") -}}
+{{- $owner = "KEDA (if KEDA does not serve it, set metricsApi.external=true)" -}}
+{{- end -}}
+{{- end -}}
+{{- $owner -}}
+{{- end -}}
+
+{{/* Fail if another server provides a family. Takes (list $ family). */}}
+{{- define "hpa-controller.metricsApi.checkOwner" -}}
+{{- $family := index . 1 -}}
+{{- with include "hpa-controller.metricsApi.otherOwner" . -}}
+{{- fail (printf "the API %s.metrics.k8s.io belongs to %s, and only one server can provide it. Set metricsApi.%s=false to keep that server, or remove it first: see docs/guides/migrate-from-prometheus-adapter.md." $family . $family) -}}
 {{- end -}}
 {{- end -}}

@@ -12,3 +12,16 @@ data:
     # Helm value: {{ if .Values.rules }}rules{{ else }}prometheus.rules{{ end }}
     {{- toYaml .Values.prometheus.rules | nindent 4 }}
 {{- end }}
+{{- with .Values.prometheus.queries }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "hpa-controller.suffixedName" (list $ "queries") | quote }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels:
+    {{- include "hpa-controller.labels" $ | nindent 4 }}
+data:
+  {{- /* A query can contain a tenant's label values, so it must never pass through tpl. */}}
+  queries.json: {{ toJson . | quote }}
+{{- end }}

@@ -38,11 +38,14 @@ spec:
     metadata:
       labels:
         {{- include "hpa-controller.labelsWith" (list . (merge (dict) $shard.selector (.Values.podLabels | default dict))) | nindent 8 }}
-      {{- if or .Values.prometheus.rules .Values.podAnnotations }}
+      {{- if or .Values.prometheus.rules .Values.prometheus.queries .Values.podAnnotations }}
       annotations:
         {{- if .Values.prometheus.rules }}
-        # Rules are loaded at startup, so a change has to restart the pods.
+        # Rules and queries are loaded at startup, so a change has to restart the pods.
         checksum/metrics-rules: {{ toJson .Values.prometheus.rules | sha256sum }}
+        {{- end }}
+        {{- with .Values.prometheus.queries }}
+        checksum/queries: {{ toJson . | sha256sum }}
         {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}

@@ -102,9 +102,9 @@ subjects:
 {{- if $api.createApiServices }}
 {{- $versions := dict "custom" (list "v1beta1" "v1beta2") "external" (list "v1beta1") }}
 {{- range $family := include "hpa-controller.metricsApi.families" . | fromJsonArray }}
+{{- include "hpa-controller.metricsApi.checkOwner" (list $ $family) }}
 {{- range $index, $version := get $versions $family }}
 {{- $apiService := printf "%s.%s.metrics.k8s.io" $version $family }}
-{{- include "hpa-controller.metricsApi.checkOwner" (list $ $apiService $family) }}
 ---
 apiVersion: apiregistration.k8s.io/v1
 kind: APIService

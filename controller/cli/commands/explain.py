@@ -343,7 +343,8 @@ def _format_ages(metrics: tuple[MetricExplanation, ...]) -> Iterator[str]:
 
 
 def _format_origin(metric: MetricExplanation) -> str:
-    origin = "the query in the HPA's annotation" if metric.origin == "annotation" else metric.origin
+    descriptions = {"annotation": "the query in the HPA's annotation", "configured": "a query in prometheus.queries"}
+    origin = descriptions.get(metric.origin, metric.origin)
     return f", from {origin}" if origin else ""
 
 

@@ -1,7 +1,6 @@
 """`hpa-controller rules`: test a rules file against Prometheus."""
 
 import argparse
-import tempfile
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
@@ -17,13 +16,14 @@ from controller.kube.errors import NotFound
 from controller.manager.source_flags import PROMETHEUS_FLAGS
 from controller.metrics.options import FAMILIES, PROMETHEUS, ServerSettings, SourceSettings
 from controller.metrics.prometheus.responses import PrometheusError
-from controller.metrics.prometheus.rules import AdapterRules, read_rules
+from controller.metrics.prometheus.rules import AdapterRules, parse_rules, read_rules
 from controller.tools.errors import EXIT_FAILED, EXIT_OK, CommandError, ResponseError, UnreachableError, UsageError
 from controller.util.flags import add_all
 from controller.util.text import escape_controls
 
 if TYPE_CHECKING:
     from controller.tools.client.rules import EvaluatedHPA, Listing
+    from controller.tools.introspection.routes.sources import Sources
 
 USAGE: Final = "[[NAMESPACE/]NAME] [--prometheus-rules FILE] [FLAGS]"
 
@@ -39,35 +39,42 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 async def run(args: argparse.Namespace) -> int:
     """List the metrics or evaluate one HPA. Exit with 1 if a rule or metric has a problem."""
+    from controller.tools.introspection.routes.sources import Sources
+
     rules = read_rules(args.prometheus_rules) if args.prometheus_rules else None
     try:
         async with find_prometheus(args, needs_rules=rules is None) as (server, sources):
-            with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="installed-rules-", suffix=".yaml") as file:
-                if rules is None:
-                    if not (sources and sources.rules):
-                        raise UsageError("no installed rules found; pass --prometheus-rules FILE")
-                    file.write(sources.rules)
-                    file.flush()
-                    args.prometheus_rules = file.name
-                    rules = read_rules(file.name)
-                return await (_evaluate if args.hpa else _list)(args, rules, server)
+            installed = sources or Sources()
+            if rules is None:
+                rules = _parse_installed_rules(installed)
+            return await (_evaluate if args.hpa else _list)(args, rules, installed, server)
     except SelectorError as error:
         raise CommandError(f"invalid selector in the target's scale: {error}") from error
     except (DecodeError, PrometheusError) as error:
         raise UnreachableError(str(error)) from error
 
 
-async def _list(args: argparse.Namespace, rules: AdapterRules, server: ServerSettings) -> int:
-    from controller.tools.client.rules import list_metrics
+def _parse_installed_rules(installed: "Sources") -> AdapterRules:
+    if installed.rules:
+        return parse_rules(installed.rules, "installed-rules.yaml")
+    if not installed.queries:
+        raise UsageError("no installed rules found; pass --prometheus-rules FILE")
+    return AdapterRules()
+
+
+async def _list(args: argparse.Namespace, rules: AdapterRules, installed: "Sources", server: ServerSettings) -> int:
+    from controller.tools.client.rules import add_queries, list_metrics
 
     listing = qualify_commands(await list_metrics(rules, server, args.metrics_max_age, build_location(args)), args)
+    add_queries(listing, installed.queries)
+
     _print(args, listing, _format_table(listing, has_header=not args.no_headers))
     for problem in listing.problems:
         print_error(problem, EXIT_FAILED)
     return EXIT_FAILED if listing.problems else EXIT_OK
 
 
-async def _evaluate(args: argparse.Namespace, rules: AdapterRules, server: ServerSettings) -> int:
+async def _evaluate(args: argparse.Namespace, rules: AdapterRules, installed: "Sources", server: ServerSettings) -> int:
     from controller.kube.flowcontrol import RequestClass
     from controller.tools.client.client import connect_cluster
     from controller.tools.client.rules import evaluate_hpa
@@ -75,9 +82,9 @@ async def _evaluate(args: argparse.Namespace, rules: AdapterRules, server: Serve
     settings = SourceSettings(
         dict.fromkeys(FAMILIES, (PROMETHEUS,)),
         server,
-        args.prometheus_rules,
         series_age_max_s=args.metrics_max_age,
         query_annotations=True,
+        query_policy=installed.query_policy,
         sample_times=False,
     )
     async with connect_cluster(build_location(args)) as (connection, client):
@@ -92,7 +99,7 @@ async def _evaluate(args: argparse.Namespace, rules: AdapterRules, server: Serve
         hpa, _ = decode_watched_autoscaler(body)
         if hpa.problem:
             raise CommandError(f"cannot decode HPA {hpa.key}: {hpa.problem}")
-        result = qualify_commands(await evaluate_hpa(client, hpa, rules, settings), args)
+        result = qualify_commands(await evaluate_hpa(client, hpa, rules, installed.queries, settings), args)
     _print(args, result, _format_evaluation(result))
     has_problem = any(cause.severity == "problem" for metric in result.metrics for cause in metric.causes)
     return EXIT_FAILED if has_problem or not all(metric.values for metric in result.metrics) else EXIT_OK
@@ -113,7 +120,12 @@ def _format_table(listing: "Listing", *, has_header: bool) -> Iterator[str]:
         (item.name, item.family, str(item.rule_line), item.series or "<none>", ",".join(item.resources) or "<none>")
         for item in listing.metrics
     )
-    return format_table(rows)
+    if listing.metrics or not listing.queries:
+        yield from format_table(rows)
+    for query in listing.queries:
+        yield f"\n{query.name}, for HPAs in namespace {query.namespace}"
+        yield f"  Value:   {query.value_path}"
+        yield f"  PromQL:  {query.promql}"
 
 
 def _format_evaluation(result: "EvaluatedHPA") -> Iterator[str]:

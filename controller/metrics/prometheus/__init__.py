@@ -1,6 +1,10 @@
-"""Read metrics directly from Prometheus, using the rules format of prometheus-adapter.
+"""Read metrics directly from Prometheus.
 
-`rules` parses the configuration and `catalog` finds the rule of a metric. For each query, `client` builds
-PromQL with `matchers` and `templates`; `annotated` takes it from an HPA annotation instead. `runner` caches the queries
-and sends them through `server`, where `scope` keeps them within the HPA's namespace.
+A metric is defined in one of three ways, in this order of precedence:
+
+1. `configured`: the administrator's PromQL for one namespace.
+2. `annotated`: PromQL in an HPA's annotation, which `promql` bounds and restricts to the HPA's namespace.
+3. `client`: a prometheus-adapter rule. `rules` parses it, `catalog` finds it, and `matchers` and `templates` render it.
+
+`runner` caches the queries and sends them through `server`, where `scope` checks their namespace once more.
 """

@@ -2,27 +2,23 @@
 
 import asyncio
 import re
-from collections.abc import Callable, Sequence
 from typing import Final
 
 from cachetools import LRUCache
 
 from controller.api import selectors
 from controller.api.annotations import ANNOTATION
-from controller.api.observed import ObjectReading, Pod, ReadFailure, Reading
-from controller.api.selectors import Selector
-from controller.metrics.client import ExternalQuery, NamedQuery, PodsQuery
+from controller.api.observed import ReadFailure, Reading
+from controller.metrics.client import NamedQuery
 from controller.metrics.options import DEFAULT_POLICY, QueryPolicy
+from controller.metrics.prometheus.evaluation import PodLister, evaluate
 from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.queries import Query, is_parsed, restrict_to_namespace
-from controller.metrics.prometheus.responses import PrometheusError, Vector
-from controller.metrics.prometheus.runner import QueryRunner, Times, build_external_reading, build_pods_reading
-from controller.metrics.prometheus.scope import Scope, ScopedQuery
+from controller.metrics.prometheus.responses import PrometheusError
+from controller.metrics.prometheus.runner import QueryRunner
+from controller.metrics.prometheus.scope import Scope
 from controller.metrics.throttled_log import READ_FAILED
 from controller.util.fairness import Pacer
-
-POD: Final = "pod"
-"""The label that identifies the pod in the results for a Pods metric."""
 
 PARSE_INTERVAL_S: Final = 0.04
 _UNPACED_TOKENS_MAX: Final = 80
@@ -33,9 +29,6 @@ QUERIES_PER_NAMESPACE_MAX: Final = 200
 
 IN_USE_S: Final = 600
 _NAMESPACES_MAX: Final = 2_000
-
-PodLister = Callable[[str, Selector], Sequence[Pod]]
-"""Returns the pods of a namespace that match a selector."""
 
 
 class AnnotationMetricsClient:
@@ -52,12 +45,15 @@ class AnnotationMetricsClient:
         """Run `query.promql`. A failure message names the annotation and the metric."""
         prefix = f"annotation {ANNOTATION}, metric {query.metric.name}"
         try:
-            return await self._read(query, await self._restrict(query.promql or "", query.namespace))
+            promql = await self._restrict(query.promql or "", query.namespace)
+            scope = Scope(query.namespace, self._policy.namespace_label)
+            return await evaluate(self._runner, self._pods, query, promql, scope)
         except PrometheusError as error:
             message = f"{prefix}: {error}"
             cause = error.cause
         except (PromqlError, selectors.SelectorError) as error:
-            message = cause = f"{prefix}: {error}"
+            message = f"{prefix}: {error}"
+            cause = message
         self._runner.logger.report(READ_FAILED, message, cause, namespace=query.namespace)
         return ReadFailure(message)
 
@@ -85,42 +81,3 @@ class AnnotationMetricsClient:
                 f"{IN_USE_S // 60} minutes, which is the limit; give HPAs equal queries, or use a rule"
             )
         used_s[key] = now_s
-
-    async def _read(self, query: NamedQuery, promql: Query) -> Reading:
-        if query.metric.parse_selector().requirements:
-            raise PromqlError("metric.selector cannot be combined with a query; write its labels into the query")
-        scope = Scope(query.namespace, self._policy.namespace_label)
-        if isinstance(query, PodsQuery):
-            names = [pod.name for pod in self._pods(query.namespace, query.selector)]
-            by_pod = ScopedQuery(promql.text, scope, (POD,))
-            vector, times = await self._runner.run(by_pod, names, promql, uses_times=query.uses_times)
-            return _to_pods_reading(vector, times, names)
-        vector, times = await self._runner.run(ScopedQuery(promql.text, scope), parsed=promql)
-        reading = build_external_reading(vector, times)
-        if reading is None:
-            raise PromqlError("the query returned NaN or infinity")
-        if isinstance(query, ExternalQuery):
-            return reading
-        if not vector.points:
-            raise PromqlError("the query returned no data")
-        if len(vector.points) > 1:
-            raise PromqlError(f"the query returned {len(vector.points)} values, expected one; add an aggregation")
-        return ObjectReading(reading.values_milli[0], reading.timestamp_ns)
-
-
-def _to_pods_reading(vector: Vector, times: Times, names: Sequence[str]) -> Reading:
-    """Build a reading for the named pods, ignoring other pods in the result."""
-    if not names:
-        raise PromqlError("no pod matches the selector of the target")
-    if vector.kind != "vector":
-        raise PromqlError(f"the query returned a {vector.kind}, expected a vector with one value per pod")
-    if ("",) in vector.by_labels:
-        raise PromqlError(f"the query returned a value without the label {POD}; aggregate by ({POD})")
-    found = {name: points for name in names if (points := vector.by_labels.get((name,)))}
-    for name, points in found.items():
-        if len(points) > 1:
-            raise PromqlError(f"the query returned multiple values for pod {name}; aggregate by ({POD})")
-    reading = build_pods_reading({name: points[0] for name, points in found.items()}, times)
-    if found and not reading.samples:
-        raise PromqlError("the query returned NaN or infinity for all pods")
-    return reading

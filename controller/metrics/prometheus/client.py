@@ -19,8 +19,8 @@ from controller.metrics.client import (
     ResourceQuery,
 )
 from controller.metrics.custom import resolve_object
-from controller.metrics.prometheus.annotated import PodLister
 from controller.metrics.prometheus.catalog import Catalog, MetricDefinition, MetricKey
+from controller.metrics.prometheus.evaluation import PodLister
 from controller.metrics.prometheus.mapper import NAMESPACES, PODS, LabelMapping, ResourceMapper, ResourceNames
 from controller.metrics.prometheus.matchers import Matchers, QueryError, attribute_to_rule
 from controller.metrics.prometheus.responses import PrometheusError, Vector, VectorPoint
@@ -190,7 +190,7 @@ class PrometheusMetricsClient:
             label = definition.mapping.label_of(resource)
         matchers.add_objects(label, names)
         vector, times = await self._run_rule(definition, matchers, (label,), names, uses_times=uses_times)
-        if vector.by_labels.keys() == {("",)}:
+        if vector.lacks_labels:
             raise _build_result_error(line, f"a series without the label {label}; aggregate by {label}", "label")
         found = {name: points for name in names if (points := vector.by_labels.get((name,)))}
         for name, points in found.items():

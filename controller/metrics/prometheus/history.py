@@ -18,6 +18,7 @@ from controller.api.spec import (
 )
 from controller.metrics.client import ExternalQuery, NamedQuery, ObjectQuery, PodsQuery
 from controller.metrics.options import DEFAULT_POLICY, QueryPolicy
+from controller.metrics.prometheus.configured import ConfiguredMetricsClient
 from controller.metrics.prometheus.promql.literals import PromqlError, quote_string
 from controller.metrics.prometheus.promql.queries import restrict_to_namespace
 from controller.metrics.prometheus.responses import PrometheusError
@@ -50,14 +51,19 @@ class LoadHistory:
     """Reads the total of a metric over all pods of a target, including pods that no longer exist."""
 
     def __init__(
-        self, server: PrometheusServer, render_rule: RenderRule | None = None, policy: QueryPolicy = DEFAULT_POLICY
+        self,
+        server: PrometheusServer,
+        render_rule: RenderRule | None = None,
+        policy: QueryPolicy = DEFAULT_POLICY,
+        configured: ConfiguredMetricsClient | None = None,
     ) -> None:
+        self._configured = configured
         self._policy = policy
         self._server = server
         self._render_rule = render_rule
 
     async def build_query(self, autoscaler: Autoscaler, metric: MetricSpec, annotation: Queries) -> ScopedQuery:
-        """Build the query from cAdvisor's series, the query annotation or a rule, or raise `PrometheusError`."""
+        """Build the query from cAdvisor's series or the metric's definition, or raise `PrometheusError`."""
         namespace = autoscaler.namespace
         pods = build_pod_name_pattern(autoscaler.spec.target)
         if isinstance(metric, ResourceMetric | ContainerResourceMetric) and metric.name in _USAGE:
@@ -65,21 +71,34 @@ class LoadHistory:
             return ScopedQuery(f"sum({_select_usage(autoscaler, metric.name, container)})", Scope(namespace))
         if isinstance(metric, ResourceMetric | ContainerResourceMetric | UnknownMetric):
             raise PrometheusError("no history query for this type of metric", "query")
-        if annotation.problem:
-            raise PrometheusError(f"invalid annotation {ANNOTATION}: {annotation.problem}", "query")
-        if (annotated := annotation.by_metric.get(metric.metric.name)) is not None:
-            try:
-                query = restrict_to_namespace(annotated, namespace, self._policy).text
-            except PromqlError as error:
-                raise PrometheusError(f"invalid annotation {ANNOTATION}: {error}", "query") from error
-            if isinstance(metric, PodsMetric):
-                # The annotation may cover other pods too, and PromQL can filter a result only by joining on a label.
-                marked = f'label_replace({query}, "is_target", "true", "pod", {quote_string(pods)})'
-                query = f'sum({marked} and on (is_target) label_replace(vector(1), "is_target", "true", "", ""))'
-            return ScopedQuery(query, Scope(namespace, self._policy.namespace_label))
-        if self._render_rule and (rendered := await self._render_rule(_to_metric_query(namespace, metric), pods)):
+
+        query = _to_metric_query(namespace, metric)
+        if (complete := self._find_complete_query(query, annotation)) is not None:
+            text = _sum_over_pods(complete.text, pods) if isinstance(metric, PodsMetric) else complete.text
+            return ScopedQuery(text, complete.scope)
+        if self._render_rule and (rendered := await self._render_rule(query, pods)):
             return ScopedQuery(f"sum({rendered.text})", rendered.scope) if isinstance(metric, PodsMetric) else rendered
         raise PrometheusError(f"no Prometheus query is defined for metric {metric.metric.name}", "undefined")
+
+    def _find_complete_query(self, query: NamedQuery, annotation: Queries) -> ScopedQuery | None:
+        """Return the metric's configured or annotated query, if any. Raise PrometheusError if it is invalid."""
+        if self._configured is not None and self._configured.provides(query):
+            try:
+                promql, scope = self._configured.resolve(query)
+            except PromqlError as error:
+                raise PrometheusError(f"invalid configured query {query.metric.name}: {error}", "query") from error
+            return ScopedQuery(promql.text, scope)
+
+        if annotation.problem:
+            raise PrometheusError(f"invalid annotation {ANNOTATION}: {annotation.problem}", "query")
+        annotated = annotation.by_metric.get(query.metric.name)
+        if annotated is None:
+            return None
+        try:
+            promql = restrict_to_namespace(annotated, query.namespace, self._policy)
+        except PromqlError as error:
+            raise PrometheusError(f"invalid annotation {ANNOTATION}: {error}", "query") from error
+        return ScopedQuery(promql.text, Scope(query.namespace, self._policy.namespace_label))
 
     async def read(self, query: ScopedQuery, start_s: int, end_s: int) -> dict[int, float]:
         """Return the sum of all series by Unix time, every `STEP_S` from `start_s` and before `end_s`.
@@ -104,6 +123,12 @@ def _select_usage(autoscaler: Autoscaler, resource: str, container_matcher: str)
     usage = _USAGE[resource] % f"namespace={namespace},pod=~{pods},container{container_matcher}"
     # The same container may be scraped by several jobs.
     return f"max by (pod, container) ({usage})"
+
+
+def _sum_over_pods(promql: str, pod_pattern: str) -> str:
+    """Sum a result over the matching pods. It may cover other pods too, and PromQL can filter it only by a join."""
+    marked = f'label_replace({promql}, "is_target", "true", "pod", {quote_string(pod_pattern)})'
+    return f'sum({marked} and on (is_target) label_replace(vector(1), "is_target", "true", "", ""))'
 
 
 def _to_metric_query(namespace: str, metric: PodsMetric | ObjectMetric | ExternalMetric) -> NamedQuery:

@@ -8,11 +8,12 @@ from typing import Any, Final
 from controller.api.selectors import Selector
 from controller.metrics.prometheus.mapper import MappingError
 from controller.metrics.prometheus.promql.literals import quote_string
+from controller.metrics.prometheus.promql.selectors import format_label
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.scope import Scope, ScopedQuery
 from controller.metrics.prometheus.templates import Template, TemplateError
 
-_LABEL: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
+_LABEL: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_.]*")
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:@-]*")
 """Object names that are safe in a query. An HPA can contain any name, and templates may insert it unquoted."""
 _ORDERED: Final = (">", "<")
@@ -72,7 +73,7 @@ class Matchers:
             "Series": series,
             "LabelMatchers": ",".join(self._texts),
             "LabelValuesByName": self.values,
-            "GroupBy": ",".join(group_by),
+            "GroupBy": ",".join(map(format_label, group_by)),
             "GroupBySlice": list(group_by),
         }
         try:
@@ -97,6 +98,6 @@ class Matchers:
 
     def _add(self, role: str, label: str, operator: str, values: Sequence[str]) -> None:
         joined = "|".join(values)
-        self._texts.append(f"{label}{_OPERATORS[operator]}{quote_string(joined)}")
+        self._texts.append(f"{format_label(label)}{_OPERATORS[operator]}{quote_string(joined)}")
         self._by_role[role].append((self._texts[-1], joined))
         self.values[label] = joined

@@ -69,6 +69,11 @@ class Vector(msgspec.Struct, frozen=True, dict=True):
             groups.setdefault(tuple(point.labels.values()), []).append(point)
         return groups
 
+    @property
+    def lacks_labels(self) -> bool:
+        """Whether there are points, but none has the one label by which the query should aggregate."""
+        return self.by_labels.keys() == {("",)}
+
     @cached_property
     def _by_object(self) -> Mapping[str, Sequence[VectorPoint]]:
         groups: dict[str, list[VectorPoint]] = {}

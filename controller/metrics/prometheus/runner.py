@@ -1,4 +1,4 @@
-"""Run the instant queries of rules and annotations, with a shared cache, scrape times and traces for `explain`."""
+"""Run the instant queries of all Prometheus clients, with a shared cache, scrape times and traces for `explain`."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
@@ -16,6 +16,7 @@ from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.promql.independence import format_any_object
 from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.queries import Query, SeriesSelector, parse_query
+from controller.metrics.prometheus.promql.selectors import format_label
 from controller.metrics.prometheus.responses import WINDOW_NS, PrometheusError, Vector, VectorPoint
 from controller.metrics.prometheus.scope import ScopedQuery
 from controller.metrics.prometheus.server import PrometheusServer
@@ -97,7 +98,7 @@ def build_external_reading(vector: Vector, times: Times) -> ExternalReading | No
 
 
 class QueryRunner:
-    """Runs instant queries. The rule client and the annotation client share one runner."""
+    """Runs instant queries. The clients for rules, annotations and configured queries share one runner."""
 
     def __init__(
         self, server: PrometheusServer, time_s: Callable[[], float], period_s: float, settings: SourceSettings
@@ -128,7 +129,11 @@ class QueryRunner:
         needs_times = self._settings.sample_times
         if needs_times is None:
             needs_times = uses_times or self._settings.sample_age_max_s > 0
-        add_to_trace(query.text, rule_line=query.scope.rule_line, rule_location=query.scope.rule_location)
+        scope = query.scope
+        add_to_trace(
+            query.text, rule_line=scope.rule_line, rule_location=scope.rule_location, value_path=scope.value_path
+        )
+
         shared = self._shared.choose(query, names) if self._settings.share_queries else None
         if shared is not None and (result := await self._run_shared(shared, names, needs_times=needs_times)):
             add_to_trace(query.text, promql=shared.text, is_shared=True)
@@ -177,7 +182,7 @@ async def read_times(
     selectors = (parsed or parse_query(query.text)).selectors
     if selectors is None or len(selectors) > SELECTORS_MAX:
         return Times()
-    grouping = f" by ({', '.join(query.labels)}) " if query.labels else ""
+    grouping = f" by ({', '.join(map(format_label, query.labels))}) " if query.labels else ""
     lookups = (replace(query, text=f"min{grouping}(timestamp({selector.text}))") for selector in selectors)
     vectors = await asyncio.gather(*map(fetch, lookups))
     return Times(query.labels, tuple(zip(selectors, vectors, strict=True)))

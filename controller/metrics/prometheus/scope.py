@@ -30,6 +30,7 @@ class Scope(msgspec.Struct, frozen=True, gc=False):
         template: The query template of that rule. Only the administrator can write selectors into it.
         rule_location: The place where users edit that rule.
         is_from_helm: Whether that place is a Helm value.
+        value_path: The chart value of the configured query that the query comes from, or "".
     """
 
     namespace: str
@@ -38,6 +39,7 @@ class Scope(msgspec.Struct, frozen=True, gc=False):
     template: str = ""
     rule_location: str = ""
     is_from_helm: bool = False
+    value_path: str = ""
 
 
 UNRESTRICTED: Final = Scope("", "")
@@ -61,22 +63,27 @@ def describe_rule(line: int, location: str, *, is_from_helm: bool) -> str:
 def enforce_scope(query: ScopedQuery) -> Iterator[None]:
     """Check a query before the block sends it, and prepare the block's query errors for the HPA's author.
 
-    Prometheus quotes the labels of series in errors such as "found duplicate series". A rule may join with series of
-    other namespaces, so its errors lose those labels. They gain the rule's line instead.
+    Prometheus quotes the labels of series in errors such as "found duplicate series". A rule or a configured query may
+    read series of other namespaces, so its errors lose those labels. The errors of a rule gain its line instead.
 
     Raises:
         PrometheusError: The query could read another namespace, or the block failed.
     """
-    line = query.scope.rule_line
+    scope = query.scope
     try:
         _check_namespace(query)
         yield
     except PrometheusError as error:
-        if line is None or not error.is_query_error:
+        is_from_administrator = scope.rule_line is not None or bool(scope.value_path)
+        if not (is_from_administrator and error.is_query_error):
             raise
+
         message = _LABEL_SETS.sub("{…}; run the query in Prometheus to see the labels", str(error))
-        rule = describe_rule(line, query.scope.rule_location, is_from_helm=query.scope.is_from_helm)
-        raise PrometheusError(f"{rule}: {message}", f"{error.cause} {line}", is_query_error=True) from error
+        if scope.rule_line is not None:
+            rule = describe_rule(scope.rule_line, scope.rule_location, is_from_helm=scope.is_from_helm)
+            message = f"{rule}: {message}"
+        cause = f"{error.cause} {scope.value_path or scope.rule_line}"
+        raise PrometheusError(message, cause, is_query_error=True) from error
 
 
 def _check_namespace(query: ScopedQuery) -> None:

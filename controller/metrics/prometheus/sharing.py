@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from controller.metrics.cache import MAX_AGE_S, SingleFlightCache, cache_ttl_s
 from controller.metrics.prometheus.promql.independence import format_any_object, is_independent
+from controller.metrics.prometheus.promql.selectors import format_label
 from controller.metrics.prometheus.responses import SERIES_MAX, Vector
 from controller.metrics.prometheus.scope import ScopedQuery
 from controller.metrics.prometheus.server import PrometheusServer
@@ -56,9 +57,9 @@ def widen_query(query: ScopedQuery, names: Sequence[str]) -> ScopedQuery | None:
     """
     if query.scope.rule_line is None or not query.labels or not names:
         return None
-    label = query.labels[0]
+    label = format_label(query.labels[0])
     text = query.text
-    any_object = format_any_object(label)
+    any_object = format_any_object(query.labels[0])
     if any_object in text:
         return None  # The proof could not tell this matcher from the replaced ones.
     text = text.replace(f'{label}=~"{"|".join(names)}"', any_object)

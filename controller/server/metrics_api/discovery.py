@@ -44,7 +44,7 @@ class DiscoveryDocuments:
         with suppress(ApiError, TimeoutError):
             async with asyncio.timeout(DISCOVERY_WAIT_S):
                 return (await self._documents[info.family].get())[info.group_version]
-        return _encode_resource_lists(info.family, ())[info.group_version]
+        return _encode_resource_lists(info.family, self._router.list_configured(info.family))[info.group_version]
 
     async def close(self) -> None:
         """Cancel any refresh in progress."""
@@ -54,7 +54,8 @@ class DiscoveryDocuments:
     async def _encode(self, family: Family) -> tuple[dict[str, bytes], float]:
         names, ttl_s = await self._router.list_metrics(family)
         previous = self._documents[family].peek() if names is None else None
-        return previous or _encode_resource_lists(family, names or ()), ttl_s
+        configured = self._router.list_configured(family)
+        return previous or _encode_resource_lists(family, [*configured, *(names or ())]), ttl_s
 
 
 def _get_versions(family: Family) -> list[str]:
@@ -65,7 +66,7 @@ def _encode_resource_lists(family: Family, names: Iterable[str]) -> dict[str, by
     """Encode the first names that fit, for each group version. A custom metric is named `RESOURCE/METRIC`."""
     entries = {}
     size_bytes = 0
-    for name in names:
+    for name in dict.fromkeys(names):
         entry = {"name": name, "singularName": "", "namespaced": not name.startswith("namespaces/")}
         encoded = msgspec.json.encode(entry | {"kind": LIST_KINDS[family], "verbs": ["get"]})
         if (size_bytes := size_bytes + len(encoded) + 1) > DISCOVERY_BYTES_MAX:

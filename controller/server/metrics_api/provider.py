@@ -132,7 +132,7 @@ class MetricsProvider:
 
     async def _read_defined(self, query: NamedQuery) -> MetricResult:
         """Read a metric as the HPAs that request it define it."""
-        if self._annotations is None:
+        if self._annotations is None or self._router.is_configured(query):
             return await self._router.read_without_api(query)
         if not self._informers.is_fresh(query.namespace):
             raise MetricsApiError(HTTPStatus.SERVICE_UNAVAILABLE, "the HPA cache of hpa-controller is not up to date")

@@ -25,8 +25,11 @@ from controller.metrics.options import ServerSettings, SourceSettings
 from controller.metrics.prometheus import listing
 from controller.metrics.prometheus.catalog import Catalog, MetricKey
 from controller.metrics.prometheus.client import render_history_query
+from controller.metrics.prometheus.configured import ConfiguredQueries, format_value_path
 from controller.metrics.prometheus.mapper import NAMESPACES, PODS, ResourceMapper, ResourceName, ResourceNames
 from controller.metrics.prometheus.matchers import QueryError
+from controller.metrics.prometheus.promql.literals import PromqlError
+from controller.metrics.prometheus.promql.queries import parse_query
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.rules import AdapterRules, GroupResource
 from controller.metrics.prometheus.scope import UNRESTRICTED, ScopedQuery
@@ -67,12 +70,22 @@ class ListedMetric(msgspec.Struct, order=True, rename="camel"):
     resources: list[str]
 
 
+class ListedQuery(msgspec.Struct, order=True, rename="camel"):
+    """A configured query, and the chart value that holds it."""
+
+    namespace: str
+    name: str
+    value_path: str
+    promql: str
+
+
 class Listing(msgspec.Struct):
-    """All metrics, a problem for each rule without metrics, and limitations of the list."""
+    """All metrics, a problem for each rule without metrics and each invalid query, and limitations of the list."""
 
     metrics: list[ListedMetric]
     problems: list[str]
     notes: list[str]
+    queries: list[ListedQuery] = []
 
 
 @asynccontextmanager
@@ -147,6 +160,18 @@ async def list_metrics(
     return Listing(sorted(metrics), problems, notes)
 
 
+def add_queries(found: Listing, queries: ConfiguredQueries) -> None:
+    """Add the configured queries to a listing, and a problem for each query that cannot be parsed."""
+    for namespace, by_name in sorted(queries.items()):
+        for name, promql in sorted(by_name.items()):
+            value_path = format_value_path(namespace, name)
+            found.queries.append(ListedQuery(namespace, name, value_path, promql))
+            try:
+                parse_query(promql)
+            except PromqlError as error:
+                found.problems.append(f"configured query {value_path}: {error}")
+
+
 class EvaluatedMetric(msgspec.Struct):
     """The queries of one metric. `template` is the matching rule's metricsQuery, and `values` is in whole units."""
 
@@ -168,7 +193,11 @@ class EvaluatedHPA(msgspec.Struct):
 
 
 async def evaluate_hpa(
-    client: RestClient, hpa: HorizontalPodAutoscaler, rules: AdapterRules, settings: SourceSettings
+    client: RestClient,
+    hpa: HorizontalPodAutoscaler,
+    rules: AdapterRules,
+    configured: ConfiguredQueries,
+    settings: SourceSettings,
 ) -> EvaluatedHPA:
     """Read every metric, even if a sync would skip them. Raises `ApiError` if the pods cannot be listed."""
     discovery = Discovery(client, asyncio.get_running_loop().time)
@@ -185,7 +214,7 @@ async def evaluate_hpa(
         client=client, discovery=discovery, clock=clock, pods=lambda *_: pods, period_s=0, monitor=PrometheusMonitor()
     )
     autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec)
-    router = build_metrics_router(settings, dependencies)
+    router = build_metrics_router(settings, dependencies, rules=rules, queries=configured)
     queries = [build_query(autoscaler, metric, selector, get_queries(hpa.metadata)) for metric in autoscaler.metrics]
     try:
         readings = [query if isinstance(query, ReadFailure) else await router.read(query) for query in queries]

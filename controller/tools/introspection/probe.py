@@ -61,7 +61,7 @@ Labels = Mapping[str, str]
 
 
 class _Subject(msgspec.Struct):
-    """A metric's rule (None for an annotation), and the resource, label and names of the objects that it describes."""
+    """A metric's rule, if it has one, and the resource, label and names of the objects that it describes."""
 
     scope: Scope
     rule: DiscoveryRule | UsageRule | None = None
@@ -94,10 +94,11 @@ class _Subject(msgspec.Struct):
 class QueryProber:
     """Finds out why a query is empty, and what kind of series it reads. It shares the connection of the syncs."""
 
-    def __init__(self, server: PrometheusServer, catalog: Catalog | None) -> None:
-        """Create a prober. `catalog` is None if only annotations query Prometheus."""
+    def __init__(self, server: PrometheusServer, catalog: Catalog | None, namespace_label: str = NAMESPACE) -> None:
+        """Create a prober. `catalog` is None without rules. `namespace_label` confines annotated queries."""
         time_s = asyncio.get_running_loop().time
         self.catalog = catalog
+        self.namespace_label = namespace_label
         self.series = SingleFlightCache(server.query_labels, time_s, _TTL_S)
         self.times = SingleFlightCache(server.query, time_s, _TTL_S)
         self.types = SingleFlightCache(server.get_type, time_s, _TTL_S)
@@ -114,7 +115,8 @@ def build_prober(router: MetricsRouter) -> QueryProber | None:
     """Build a prober for the router's Prometheus, or return None if it has none."""
     if router.prometheus is None:
         return None
-    return QueryProber(router.prometheus, router.by_rules.catalog if router.by_rules else None)
+    catalog = router.by_rules.catalog if router.by_rules else None
+    return QueryProber(router.prometheus, catalog, router.policy.namespace_label)
 
 
 class _Inspection:
@@ -165,8 +167,10 @@ class _Inspection:
         """Find the rule behind a query. Without a query, find the rule that was meant to provide the metric."""
         catalog = self._prober.catalog
         namespace = self._inputs.autoscaler.namespace
+        if trace.value_path:
+            return _Subject(Scope(namespace, label="", value_path=trace.value_path))
         if catalog is None or (trace.promql and trace.rule_line is None):
-            return _Subject(Scope(namespace))
+            return _Subject(Scope(namespace, self._prober.namespace_label))
         rules = catalog.rules
         served = await catalog.get_names()
         resource: GroupResource | None = PODS
@@ -229,7 +233,7 @@ class _Inspection:
             return probe  # Without a series name, a probe could be expensive.
         probe = replace(probe, series=matchers[0].value)
         # An annotation must not even reveal whether a series exists in another namespace.
-        first = 0 if subject.rule else roles.index("namespace")
+        first = 0 if subject.rule or subject.scope.value_path else roles.index("namespace")
         for index in range(first, len(matchers)):
             if found := await self._select(subject, matchers[: index + 1]):
                 example = found[0]

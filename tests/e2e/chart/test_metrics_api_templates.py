@@ -1,11 +1,13 @@
 """Rendering of the `metricsApi` values. These tests need no control plane."""
 
 import base64
+from pathlib import Path
 from typing import Any
 
 import pytest
 from cryptography import x509
 
+from controller.metrics.prometheus.configured import read_configured_queries
 from tests.e2e.chart.releases import Helm, HelmError
 from tests.e2e.chart.test_templates import Manifests, find, helm, parse_options, pod_spec
 
@@ -13,11 +15,16 @@ __all__ = ["helm"]
 
 SOURCES = {"metricsSources": {"custom": ["queue", "api"], "external": ["queue"]}}
 WITH_URL = {"metricsApi": {"enabled": True}, "prometheus": {"url": "http://prometheus:9090"}}
+WITHOUT_ANNOTATIONS = WITH_URL | {"prometheus": {"url": "http://prometheus:9090", "queryAnnotations": False}}
 CA = "-----BEGIN CERTIFICATE-----\n"
 
 
 def enable(**values: Any) -> dict[str, Any]:
     return SOURCES | {"metricsApi": {"enabled": True, **values}}
+
+
+def add_query(values: dict[str, Any], promql: str = "sum(backlog)") -> dict[str, Any]:
+    return values | {"prometheus": values["prometheus"] | {"queries": {"shop": {"backlog": promql}}}}
 
 
 def get_api_services(manifests: Manifests) -> Manifests:
@@ -36,7 +43,9 @@ def get_api_services(manifests: Manifests) -> Manifests:
             WITH_URL | {"rules": {"default": True}, "metricsApi": {"enabled": True, "external": True}},
             ("custom", "external"),
         ),
-        (WITH_URL | {"rules": {"default": True}}, ("custom",)),
+        (WITH_URL | {"rules": {"default": True}}, ("custom", "external")),
+        (WITHOUT_ANNOTATIONS | {"rules": {"default": True}}, ("custom",)),
+        (add_query(WITHOUT_ANNOTATIONS), ("custom", "external")),
         (WITH_URL | {"rules": {"external": [{"seriesQuery": "backlog"}]}}, ("custom", "external")),
     ],
 )
@@ -52,6 +61,30 @@ async def test_registered_groups_are_served_with_a_certificate_for_the_service(
     for spec in specs:
         assert host.value == "{name}.{namespace}.svc".format(**spec["service"])
         certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(base64.b64decode(spec["caBundle"])))
+
+
+async def test_queries_reach_the_controller_unchanged(helm: Helm, tmp_path: Path) -> None:
+    promql = 'sum(a{b="{{ fail 1 }}<<.Series>> <no value> \\\\ \x7f\u0085é"})\n---\n# x'
+    manifests = await helm.template(add_query(WITH_URL, promql))
+
+    (volume,) = (item for item in pod_spec(manifests)["volumes"] if item["name"] == "queries")
+    (data,) = (item["data"] for item in manifests if item["metadata"]["name"] == volume["configMap"]["name"])
+    name = Path(parse_options(manifests).sources.queries_file).name
+    (tmp_path / name).write_text(data[name], encoding="utf-8")
+    assert read_configured_queries(str(tmp_path / name)) == {"shop": {"backlog": promql}}
+
+
+async def test_shards_serve_queries_as_external_metrics(helm: Helm) -> None:
+    manifests = await helm.template(add_query(WITH_URL) | {"shards": 2})
+    assert {item["spec"]["group"] for item in get_api_services(manifests)} == {"external.metrics.k8s.io"}
+
+
+async def test_external_api_is_left_to_keda_without_a_cluster(helm: Helm) -> None:
+    keda = "--api-versions=keda.sh/v1alpha1"
+    manifests = await helm.template(add_query(WITH_URL) | {"rules": {"default": True}}, keda)
+    assert {item["spec"]["group"] for item in get_api_services(manifests)} == {"custom.metrics.k8s.io"}
+    with pytest.raises(HelmError, match="belongs to KEDA"):
+        await helm.template(WITH_URL | {"rules": {"external": [{"seriesQuery": "backlog"}]}}, keda)
 
 
 async def test_existing_secret_is_mounted_and_its_ca_is_registered(helm: Helm) -> None:

@@ -80,3 +80,15 @@ def test_installation_supplies_the_url_the_tenant_and_the_rules(
     assert {(item.target[:15], item.header("x-scope-orgid")) for item in prometheus.requests()} == {
         ("/prefix/api/v1/", "a")
     }
+
+
+@pytest.mark.usefixtures("prometheus")
+def test_configured_queries_are_listed_without_rules(servers: Servers, cluster: FakeCluster) -> None:
+    async def handle(_: web.Request) -> web.Response:
+        queries = {"shop": {"queue.depth": "sum(depth)", "broken": "sum("}}
+        return web.Response(body=msgspec.json.encode(Sources("http://prometheus.monitoring:9090", queries=queries)))
+
+    result = run_cli("rules", cluster.flag(), servers.address_flag({SOURCES_PATH: handle}))
+    assert "prometheus.queries.shop.queue\\.depth\n  PromQL:  sum(depth)" in result.output
+    assert result.code == 1
+    assert "prometheus.queries.shop.broken: invalid PromQL" in result.errors

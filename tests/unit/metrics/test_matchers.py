@@ -8,6 +8,7 @@ from controller.api import selectors
 from controller.metrics.prometheus.matchers import Matchers, QueryError
 from controller.metrics.prometheus.rules import QUERY_FIELDS
 from controller.metrics.prometheus.scope import UNRESTRICTED, Scope
+from controller.metrics.prometheus.sharing import can_share, widen_query
 from controller.metrics.prometheus.templates import Template
 
 
@@ -77,3 +78,15 @@ def test_render_failure_raises_query_error() -> None:
 def test_empty_query_is_rejected() -> None:
     with pytest.raises(QueryError, match="empty after rendering"):
         render_query(Matchers(UNRESTRICTED), " <<.LabelMatchers>> ")
+
+
+def test_dotted_labels_are_quoted_and_can_be_shared() -> None:
+    matchers = Matchers(Scope("shop", "service.namespace", rule_line=1))
+    matchers.add_objects("k8s.pod.name", ["web-1"])
+    template = Template("sum by (<<.GroupBy>>) (a{<<.LabelMatchers>>})", QUERY_FIELDS)
+    query = matchers.render(template, "", ["k8s.pod.name"])
+    assert query.text == 'sum by ("k8s.pod.name") (a{"service.namespace"="shop","k8s.pod.name"="web-1"})'
+
+    widened = widen_query(query, ["web-1"])
+    assert widened is not None
+    assert can_share(widened)

@@ -51,7 +51,9 @@ def check_bounds(root: parsed.Expr, masked: Masked) -> None:
             raise PromqlError(f"the subquery has {steps:.0f} steps, the limit is {STEPS_MAX}; use a longer step")
         if isinstance(node, parsed.VectorSelector):
             names = (
-                item.value for item in node.matchers.matchers if (item.name, item.op) == (NAME, parsed.MatchOp.Equal)
+                item.value
+                for item in node.matchers.matchers
+                if (masked.get_label(item.name), item.op) == (NAME, parsed.MatchOp.Equal)
             )
             if not node.name and not any(map(masked.get_string, names)):
                 raise PromqlError("every selector needs a metric name, as in http_requests_total{...}")

@@ -13,6 +13,7 @@ import promql_parser as parsed
 from controller.api.parse_cache import cache_by_size
 from controller.metrics.prometheus.promql.literals import Masked, PromqlError, mask
 from controller.metrics.prometheus.promql.queries import parse_query
+from controller.metrics.prometheus.promql.selectors import format_label
 
 ANY_VALUE: Final = ".*"
 """The pattern that selects all objects. Unlike `.+`, it does not make Prometheus read the index of every object."""
@@ -49,7 +50,7 @@ class _Kind(Enum):
 
 def format_any_object(label: str) -> str:
     """Return the matcher that selects all objects."""
-    return f'{label}=~"{ANY_VALUE}"'
+    return f'{format_label(label)}=~"{ANY_VALUE}"'
 
 
 @cache_by_size(_CACHE_BYTES)
@@ -101,8 +102,14 @@ class _Proof:
             case _:
                 return None
 
+    def _has_label(self, tokens: list[str]) -> bool:
+        return self._label in map(self._masked.get_label, tokens)
+
     def _classify_selector(self, node: parsed.VectorSelector) -> _Kind | None:
-        matchers = [(item.op, (item.name, self._masked.get_string(item.value))) for item in node.matchers.matchers]
+        matchers = [
+            (item.op, (self._masked.get_label(item.name), self._masked.get_string(item.value)))
+            for item in node.matchers.matchers
+        ]
         count = matchers.count((parsed.MatchOp.Re, (self._label, ANY_VALUE)))
         if not count:
             return _Kind.UNSELECTED
@@ -114,7 +121,7 @@ class _Proof:
         grouping = node.modifier
         if grouping is None or str(node.op) not in _AGGREGATIONS:
             return None
-        if (self._label in grouping.labels) != (grouping.type == parsed.AggModifierType.By):
+        if self._has_label(grouping.labels) != (grouping.type == parsed.AggModifierType.By):
             return None
         return self._classify_operands([node.expr] if node.param is None else [node.param, node.expr])
 
@@ -146,7 +153,7 @@ class _Proof:
         if _Kind.CONSTANT in (left, right):
             return right if left is _Kind.CONSTANT else left
         matching = None if node.modifier is None else node.modifier.matching
-        if matching and (self._label in matching.labels) != (matching.type == parsed.LabelModifierType.Include):
+        if matching and self._has_label(matching.labels) != (matching.type == parsed.LabelModifierType.Include):
             return None
         if left is right:
             return left

@@ -60,6 +60,10 @@ class Masked(msgspec.Struct, frozen=True):
             raise PromqlError(f"unexpected string {token!r}")
         return self.strings[int(digits)]
 
+    def get_label(self, token: str) -> str:
+        """Return a label name, which is a placeholder if the query quotes it as in Prometheus 3."""
+        return self.get_string(token) if token.startswith("=") else token
+
 
 def mask(query: str) -> Masked:
     """Replace strings with placeholders and drop comments. Raises `PromqlError` for bad strings or huge queries."""

@@ -63,9 +63,15 @@ def add_matchers(selector: str, matchers: Iterable[Matcher]) -> str:
 
 
 def _parse_matchers(text: str) -> list[Matcher]:
-    # Since Prometheus 3, label names may be quoted, and a string without a label is the metric's name.
     return [
-        Matcher(label.strip("\"'`") or NAME, operator or "=", unquote_string(value))
+        Matcher(_parse_label(label), operator or "=", unquote_string(value))
         for label, operator, value in _MATCHERS.findall(text)
         if value
     ]
+
+
+def _parse_label(text: str) -> str:
+    # Since Prometheus 3, label names may be quoted, and a string without a label is the metric's name.
+    if not text:
+        return NAME
+    return unquote_string(text) if text[0] in "\"'`" else text

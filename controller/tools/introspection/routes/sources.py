@@ -7,6 +7,7 @@ import msgspec
 
 from controller.manager.options import Options
 from controller.metrics.options import DEFAULT_POLICY, Family, QueryPolicy
+from controller.metrics.prometheus.configured import ConfiguredQueries, read_configured_queries
 
 SOURCES_PATH: Final = "/sources"
 
@@ -18,6 +19,7 @@ class Sources(msgspec.Struct, frozen=True, rename="camel"):
         namespace: The installation's namespace.
         rules: The content of the rules file at startup, or "".
         tenant_headers: The header that selects the tenant of Mimir or Cortex. Other headers may be credentials.
+        queries: The configured queries at startup, by namespace and metric name.
     """
 
     prometheus_url: str = ""
@@ -30,6 +32,7 @@ class Sources(msgspec.Struct, frozen=True, rename="camel"):
     rules: str = ""
     tenant_headers: tuple[tuple[str, str], ...] = ()
     nan_as_zero: bool = False
+    queries: ConfiguredQueries = {}
 
     def find_obstacle(self, family: Family, *, is_other_controller_active: bool = False) -> str:
         """Return why the active controller could not read an annotated query, and what to enable, or ""."""
@@ -64,4 +67,5 @@ def build_sources(options: Options) -> Sources:
         Path(settings.rules_file).read_text(encoding="utf-8") if settings.rules_file else "",
         tuple(item for item in (server.headers if server else ()) if item[0].lower() == "x-scope-orgid"),
         bool(server and server.nan_as_zero),
+        read_configured_queries(settings.queries_file) if settings.queries_file else {},
     )

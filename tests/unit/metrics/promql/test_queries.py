@@ -133,10 +133,7 @@ def test_matcher_is_added_to_every_selector(query: str, expected: str) -> None:
         (r'up{a="\U00110000"}', "invalid character"),
         ("up{a='\\\"'}", "invalid escape"),
         ('{a="b" or c="d"}', "`or` between matchers"),
-        ('up{"name.space"="x"}', "quoted label"),
-        ('sum by ("name.space") (up)', "quoted label"),
-        ('a + on ("name.space") b', "quoted label"),
-        ('a + on (pod) group_left ("name.space") b', "quoted label"),
+        ('up{""="x"}', "must not be empty"),
         ("info(up)", "experimental"),
         ('sort_by_label(up, "a")', "experimental"),
         ("a + fill(0) b", "experimental"),
@@ -155,6 +152,23 @@ def test_rejected_query_has_reason(query: str, part: str) -> None:
         with pytest.raises(PromqlError) as caught:
             restrict_to_namespace(query, "shop")
         assert part in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ('{"a.b","c.d"="x"}', '{__name__="a.b","c.d"="x",namespace="shop"}'),
+        ('{"__name__"="a","name\\x73pace"="bank"}', '{__name__="a",namespace="bank",namespace="shop"}'),
+        ('a{"x\\"} or b{y"="z"}', 'a{"x\\"} or b{y"="z",namespace="shop"}'),
+        ('sum by ("c.d", "e") (a)', 'sum by ("c.d", e) (a{namespace="shop"})'),
+        (
+            'a * on ("c.d") group_left ("e)") b',
+            '(a{namespace="shop"} * on ("c.d") group_left ("e)") b{namespace="shop"})',
+        ),
+    ],
+)
+def test_quoted_names_are_confined(query: str, expected: str) -> None:
+    assert restrict_to_namespace(query, "shop").text == expected
 
 
 def test_selectors_are_collected() -> None:

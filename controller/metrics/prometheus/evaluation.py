@@ -1,0 +1,70 @@
+"""Turn the result of a complete PromQL query into a reading. Annotated and configured queries share this step."""
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from controller.api.observed import ObjectReading, Pod, Reading
+from controller.api.selectors import Selector
+from controller.metrics.client import ExternalQuery, NamedQuery, PodsQuery
+from controller.metrics.prometheus.promql.literals import PromqlError
+from controller.metrics.prometheus.promql.queries import Query
+from controller.metrics.prometheus.responses import Vector
+from controller.metrics.prometheus.runner import QueryRunner, Times, build_external_reading, build_pods_reading
+from controller.metrics.prometheus.scope import Scope, ScopedQuery
+
+POD: Final = "pod"
+"""The label that identifies the pod in the results for a Pods metric."""
+
+PodLister = Callable[[str, Selector], Sequence[Pod]]
+"""Returns the pods of a namespace that match a selector."""
+
+
+async def evaluate(runner: QueryRunner, pods: PodLister, query: NamedQuery, promql: Query, scope: Scope) -> Reading:
+    """Run `promql`, and return the kind of reading that `query` asks for.
+
+    Raises:
+        PrometheusError: The request failed.
+        PromqlError: The metric has a selector, or the result does not fit the metric's type.
+        SelectorError: The metric's selector is invalid.
+    """
+    if query.metric.parse_selector().requirements:
+        raise PromqlError("metric.selector cannot be combined with a query; write its labels into the query")
+
+    if isinstance(query, PodsQuery):
+        names = [pod.name for pod in pods(query.namespace, query.selector)]
+        by_pod = ScopedQuery(promql.text, scope, (POD,))
+        vector, times = await runner.run(by_pod, names, promql, uses_times=query.uses_times)
+        return _to_pods_reading(vector, times, names)
+
+    vector, times = await runner.run(ScopedQuery(promql.text, scope), parsed=promql)
+    reading = build_external_reading(vector, times)
+    if reading is None:
+        raise PromqlError("the query returned NaN or infinity")
+    if isinstance(query, ExternalQuery):
+        return reading
+
+    if not vector.points:
+        raise PromqlError("the query returned no data")
+    if len(vector.points) > 1:
+        raise PromqlError(f"the query returned {len(vector.points)} values, expected one; add an aggregation")
+    return ObjectReading(reading.values_milli[0], reading.timestamp_ns)
+
+
+def _to_pods_reading(vector: Vector, times: Times, names: Sequence[str]) -> Reading:
+    """Build a reading for the named pods. Series of other pods, and series without a pod, are ignored."""
+    if not names:
+        raise PromqlError("no pod matches the selector of the target")
+    if vector.kind != "vector":
+        raise PromqlError(f"the query returned a {vector.kind}, expected a vector with one value per pod")
+    if vector.lacks_labels:
+        raise PromqlError(f"the query returned a value without the label {POD}; aggregate by ({POD})")
+
+    found = {name: points for name in names if (points := vector.by_labels.get((name,)))}
+    for name, points in found.items():
+        if len(points) > 1:
+            raise PromqlError(f"the query returned multiple values for pod {name}; aggregate by ({POD})")
+
+    reading = build_pods_reading({name: points[0] for name, points in found.items()}, times)
+    if found and not reading.samples:
+        raise PromqlError("the query returned NaN or infinity for all pods")
+    return reading
