@@ -1,61 +1,92 @@
 """Make suggested commands act on the cluster that the user selected.
 
-The rules and the controller that suggest commands do not know the user's flags. Without these flags, a pasted
-`kubectl patch` would change the cluster of the current context, which may be another one.
+Without the user's flags, a pasted `kubectl patch` would change the cluster of the current context, which may be another
+one. A command that this process quotes gets the flags from `use_flags`. The controller does not know them, so
+`qualify_commands` quotes its commands again from their arguments.
 """
 
 import argparse
-import re
-import shlex
+from contextlib import AbstractContextManager
 from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
+from controller.tools.shell import Command, format_commands, kubectl, mention, use_connection
 from controller.util.version import PROGRAM
 
 T = TypeVar("T")
 
-_COMMAND: Final = f"(?:kubectl|{PROGRAM}) "
-_IN_BACKTICKS: Final = re.compile(f"(?<=`){_COMMAND}[^`\n]+(?=`)")
-_ON_OWN_LINE: Final = re.compile(f"^{_COMMAND}.+", re.MULTILINE)
-_OWN_COMMAND: Final = re.compile(rf"(?:kubectl hpa|{PROGRAM}) (\S+)")
-_WITHOUT_CONNECTION_FLAGS: Final = ("run", "lint")
+FIXED_COMMANDS: Final = (
+    kubectl("apply", "set-last-applied", "-f", "FILE"),
+    kubectl("describe", "pods"),
+    kubectl("describe", "scaledobject"),
+    kubectl("get", "--raw", "/apis/custom.metrics.k8s.io/v1beta1"),
+    kubectl("get", "--raw", "/apis/external.metrics.k8s.io/v1beta1"),
+    kubectl("get", "--raw", "/apis/metrics.k8s.io/v1beta1"),
+    kubectl("get", "apiservices"),
+    kubectl("get", "hpa", "-A"),
+    kubectl("get", "leases", "-A"),
+    kubectl("get", "namespaces"),
+    kubectl("get", "pods", "-A", "-l", "app.kubernetes.io/part-of=hpa-controller"),
+    kubectl("get", "pods", "-A", "-l", "hpa-controller.io/shard"),
+    kubectl("hpa", "doctor"),
+    kubectl("hpa", "metrics"),
+    kubectl("hpa", "modes"),
+    kubectl("hpa", "modes", "NAMESPACE", "--set", "write"),
+    kubectl("hpa", "promote", "NAMESPACE"),
+    kubectl("hpa", "rules", "HPA", "--prometheus-url", "URL", "--prometheus-rules", "FILE"),
+    kubectl("hpa", "unfreeze", "--all"),
+    kubectl("hpa", "unfreeze", "NAMESPACE"),
+    kubectl("logs", "--previous"),
+    kubectl("top", "nodes"),
+    kubectl("top", "pods"),
+)
+"""The commands without variable parts that constant messages mention. Only these get flags within a sentence."""
+
+_MENTIONS: Final = {" ".join(command.arguments): command for command in FIXED_COMMANDS}
+_SENTENCE_FIELDS: Final = ("", "remedy", "text", "summary", "notes", "problems", "not_written", "notWritten")
 
 
-def qualify_command(command: str, args: argparse.Namespace) -> str:
-    """Append the user's connection flags to a command of kubectl or of this program."""
+def use_flags(args: argparse.Namespace) -> AbstractContextManager[None]:
+    """Add the user's connection flags to the commands that are quoted in the block."""
     given = vars(args)
-    flags = [("kubeconfig", given.get("kubeconfig")), ("context", given.get("context")), ("as", given.get("as_user"))]
-    flags += (("as-group", group) for group in given.get("as_group", ()))
-    if own := _OWN_COMMAND.match(command):
-        if own[1] in _WITHOUT_CONNECTION_FLAGS:
-            return command
-        # A cluster can have several installations, and the Lease selects one of them.
-        flags.append(("lease-namespace", given.get("lease_namespace")))
-        if given.get("lease_name") != PROGRAM:
-            flags.append(("lease-name", given.get("lease_name")))
-    return command + "".join(f" --{name}={shlex.quote(value)}" for name, value in flags if value)
+    cluster = [("kubeconfig", given.get("kubeconfig")), ("context", given.get("context")), ("as", given.get("as_user"))]
+    cluster += (("as-group", group) for group in given.get("as_group", ()))
+
+    # A cluster can have several installations, and the Lease selects one of them.
+    installation = [("lease-namespace", given.get("lease_namespace"))]
+    if given.get("lease_name") != PROGRAM:
+        installation.append(("lease-name", given.get("lease_name")))
+    return use_connection(_drop_unset(cluster), _drop_unset(installation))
 
 
 def qualify_commands(value: T, args: argparse.Namespace) -> T:
-    """Apply `qualify_command` to every command in a message, or in a structure that msgspec can encode.
+    """Quote the commands of a message, or of a structure that msgspec can encode, again with the user's flags.
 
-    A command is written in backticks, or on its own line in a field named `snippet`. Call this function once, before
-    the text is wrapped or printed.
+    These are the `commands` of each finding, and the `FIXED_COMMANDS` in sentences. Other text stays as it is.
     """
+    with use_flags(args):
+        return cast("T", _qualify(value, ""))
 
-    def visit(item: Any, field: object = None) -> Any:
-        match item:
-            case str():
-                pattern = _ON_OWN_LINE if field == "snippet" else _IN_BACKTICKS
-                return pattern.sub(lambda command: qualify_command(command[0], args), item)
-            case list() | tuple():
-                return type(item)(map(visit, item))
-            case dict():
-                return {name: visit(child, name) for name, child in item.items()}
-            case msgspec.Struct():
-                return msgspec.structs.replace(item, **visit(msgspec.structs.asdict(item)))
-            case _:
-                return item
 
-    return cast("T", visit(value))
+def _drop_unset(flags: list[tuple[str, Any]]) -> list[tuple[str, str]]:
+    return [(name, str(value)) for name, value in flags if value]
+
+
+def _qualify(item: Any, field: str) -> Any:
+    match item:
+        case str() if field in _SENTENCE_FIELDS and "`" in item:
+            for words, command in _MENTIONS.items():
+                item = item.replace(f"`{words}`", mention(command))
+            return item
+        case list() | tuple():
+            return type(item)(_qualify(child, field) for child in item)
+        case dict():
+            fields = {name: _qualify(child, name) for name, child in item.items()}
+            if item.get("snippet") and isinstance(commands := item.get("commands"), list | tuple) and commands:
+                fields["snippet"] = format_commands(*msgspec.convert(commands, list[Command]))
+            return fields
+        case msgspec.Struct():
+            return msgspec.structs.replace(item, **_qualify(msgspec.structs.asdict(item), field))
+        case _:
+            return item

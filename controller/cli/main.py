@@ -17,7 +17,7 @@ from types import ModuleType
 from typing import Any, Final, NoReturn
 
 from controller.cli.connection_flags import is_workload
-from controller.cli.hints import qualify_commands
+from controller.cli.hints import qualify_commands, use_flags
 from controller.cli.output import (
     EXIT_BROKEN_PIPE,
     EXIT_INTERRUPTED,
@@ -280,7 +280,8 @@ def _describe_unknown_command(name: str) -> str:
 def run_command(command: ModuleType, args: argparse.Namespace) -> int:
     """Run a command, print the error that ends it, if any, and return the exit code."""
     try:
-        return _run_with_lookups(command, args)
+        with use_flags(args):
+            return _run_with_lookups(command, args)
     except ConfigurationError as error:
         hint = "; or use --introspection-address HOST:PORT" if "introspection_address" in args else ""
         message = f"{error}{hint}"

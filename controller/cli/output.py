@@ -3,6 +3,7 @@
 import errno
 import io
 import os
+import re
 import shutil
 import sys
 import textwrap
@@ -13,7 +14,7 @@ from typing import TYPE_CHECKING, Final, TextIO
 import msgspec
 
 from controller.tools.errors import EXIT_OK
-from controller.util.text import escape_controls, printable
+from controller.util.text import escape_controls
 
 if TYPE_CHECKING:
     from rich.text import Text
@@ -22,7 +23,9 @@ EXIT_INTERRUPTED: Final = 130
 EXIT_BROKEN_PIPE: Final = 141
 """The status that a shell reports for a process killed by SIGPIPE."""
 
-_LINE_CHARACTERS_MAX: Final = 16_000  # Above the longest query of an annotation, so that a fix is never cut.
+_SENTENCE_CHARACTERS_MAX: Final = 16_000
+_IN_BACKTICKS: Final = re.compile("`[^`]*`")
+_UNBREAKABLE_SPACE: Final = "\0"
 _VERBATIM_INDENT: Final = 4
 _STORAGE_ERRNOS: Final = frozenset((errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO))
 
@@ -75,25 +78,45 @@ def get_width() -> int:
 
 
 def wrap_line(text: str, width: int, indent: str = "", hanging: int = 2) -> list[str]:
-    """Wrap a line and indent its later parts by `hanging` more spaces. Long words, such as URLs, are not split."""
-    return textwrap.wrap(
-        text,
+    """Wrap a line and indent its later parts by `hanging` more spaces. URLs and commands in backticks are not split."""
+    protected = _IN_BACKTICKS.sub(lambda found: found[0].replace(" ", _UNBREAKABLE_SPACE), text)
+    lines = textwrap.wrap(
+        protected,
         width,
         initial_indent=indent,
         subsequent_indent=indent + " " * hanging,
         break_long_words=False,
         break_on_hyphens=False,
     )
+    return [line.replace(_UNBREAKABLE_SPACE, " ") for line in lines]
+
+
+def is_verbatim(line: str) -> bool:
+    """Return whether a line is for copying, such as a command or a query. Nothing may cut or reword such a line."""
+    return line.startswith(" " * _VERBATIM_INDENT)
 
 
 def wrap_block(lines: Iterable[str], width: int) -> list[str]:
-    """Escape and wrap lines of untrusted text. Lines indented by four spaces are for copying, and stay whole."""
+    """Escape and wrap lines of untrusted text. Verbatim lines stay whole."""
     wrapped = []
     for line in lines:
-        text = printable(" ".join(line.splitlines()), _LINE_CHARACTERS_MAX)
+        if not line or is_verbatim(line):
+            wrapped.append(escape_controls(line))  # Quoted commands, queries and YAML have nothing to escape.
+            continue
+
+        text = escape_controls(" ".join(line.splitlines()))
+        if len(text) > _SENTENCE_CHARACTERS_MAX:
+            text = _cut_sentence(text)
         indent = text[: len(text) - len(text.lstrip())]
-        wrapped += [text] if not text or len(indent) >= _VERBATIM_INDENT else wrap_line(text.strip(), width, indent)
+        wrapped += wrap_line(text.strip(), width, indent)
     return wrapped
+
+
+def _cut_sentence(text: str) -> str:
+    """Shorten a sentence, without leaving a part of a command."""
+    start = text[:_SENTENCE_CHARACTERS_MAX]
+    is_within_command = start.count("`") % 2 == 1
+    return (start.rpartition("`")[0] if is_within_command else start) + "…"
 
 
 def format_table(rows: Sequence[Sequence[str]]) -> Iterator[str]:

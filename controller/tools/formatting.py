@@ -18,6 +18,9 @@ from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339
 
 _MILLI = 1000
 _KIBI = 1024
+_PROMQL_PART = re.compile(r""""(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|`[^`]*`|(?:\s|#[^\r\n]*)+""", re.ASCII)
+"""A string literal, or a run of whitespace and comments."""
+
 _GO_SELECTOR = re.compile(r"\((?:nil|&LabelSelector\{.*?\})\)")
 
 
@@ -156,6 +159,24 @@ def describe_source(trace: QueryTrace) -> str:
     if trace.rule_location:
         return f"the rule {trace.rule_location}"
     return "the HPA's annotation" if trace.rule_line is None else f"the rule at line {trace.rule_line}"
+
+
+def format_promql(query: str) -> str:
+    """Format a query as one printable line with the same meaning, so that no part of it can pose as a command."""
+    return _escape_for_go(_PROMQL_PART.sub(lambda found: _format_promql_part(found[0]), query)).strip()
+
+
+def _format_promql_part(part: str) -> str:
+    if part[0] not in "\"'`":
+        return " "
+    if part[0] == "`" and not part.isprintable():  # A raw string has no escapes.
+        body = part[1:-1].replace("\\", "\\\\").replace('"', '\\"')
+        return f'"{body}"'
+    return part
+
+
+def _escape_for_go(text: str) -> str:
+    return "".join(character if character.isprintable() else f"\\U{ord(character):08x}" for character in text)
 
 
 def resource_name(metric: MetricSpec) -> str:

@@ -18,7 +18,7 @@ from controller.tools.diagnosis.rules import diagnose
 from controller.tools.diagnosis.snapshot import MetricReading, Snapshot
 from controller.tools.diagnosis.verdict import MISSING_INPUTS, judge
 from controller.tools.errors import EXIT_FAILED, EXIT_OK, UsageError
-from controller.tools.formatting import format_names, plural
+from controller.tools.formatting import format_names, format_promql, plural
 
 USAGE: Final = "[[NAMESPACE/]NAME] [-n NAMESPACE | -A] [-o FORMAT] [FLAGS]"
 _METRICS_SHOWN: Final = 10
@@ -137,7 +137,7 @@ def format_report(report: DoctorReport, width: int, *, verbose: bool = False) ->
         lines += [*(f"  {line}" for line in (text, *item.format_fix())), ""]
     for metric in report.metrics if verbose else report.metrics[:_METRICS_SHOWN]:
         lines.append(f"{metric.hpa}: {metric.metric} is {metric.current} (target {metric.target})")
-        lines += (f"    {line}" for query in metric.queries for line in query.splitlines())
+        lines += (f"    {format_promql(query)}" for query in metric.queries)
     if not verbose and len(report.metrics) > _METRICS_SHOWN:
         lines.append(f"… and {len(report.metrics) - _METRICS_SHOWN} more metrics; -v shows all")
     lines += (f"{key}: {text}" for key, texts in report.queries.items() for text in texts)

@@ -24,6 +24,7 @@ from controller.cli.hints import qualify_commands
 from controller.cli.output import (
     format_table,
     get_width,
+    is_verbatim,
     print_object,
     print_retry,
     print_styled,
@@ -46,7 +47,7 @@ from controller.tools.explain.response import (
     format_alternatives,
     list_steps,
 )
-from controller.tools.formatting import plural
+from controller.tools.formatting import format_promql, plural
 from controller.tools.localtime import TIME_OF_DAY, FutureTimeError, Moment, format_local, localize, parse_moment
 from controller.util.flags import int_between
 from controller.util.text import printable
@@ -263,7 +264,7 @@ def _render_sync(response: ExplainResponse, width: int, *, verbose: bool) -> Ite
     at_ms = parse_rfc3339(sync.time) // 1_000_000
 
     def render(lines: Iterable[str], style: str = "") -> Iterator[Text]:
-        return _wrap((localize(line, at_ms) for line in lines), width, style)
+        return _wrap((line if is_verbatim(line) else localize(line, at_ms) for line in lines), width, style)
 
     yield Text.assemble((response.hpa, "bold"), f"  {format_local(at_ms)}")
     yield from render([explained.summary if explained else sync.why], _choose_color(sync))
@@ -275,12 +276,17 @@ def _render_sync(response: ExplainResponse, width: int, *, verbose: bool) -> Ite
     said = "\n".join((explained.summary, *diagnosis))
     for title, lines in _list_sections(explained, verbose=verbose):
         # A metric's error may be the text of a finding, and an extension's message may be the headline.
-        if new := [line for line in lines if line.rpartition(": ")[2] not in said or ": " not in line]:
+        if new := [line for line in lines if is_verbatim(f"  {line}") or not _is_repeated(line, said)]:
             yield from (Text(""), *render([title], "bold"), *render(f"  {line}" for line in new))
     notes = [*(cause.text for cause in explained.causes if cause.code == Code.PROMETHEUS_NOT_EXAMINED), *response.notes]
     if verbose:
         notes += (*explained.notes, f"decided with the rules of Kubernetes {explained.kubernetes_version}")
     yield from render([""] * bool(notes) + [f"note: {note}" for note in notes], "yellow")
+
+
+def _is_repeated(line: str, said: str) -> bool:
+    _, colon, ending = line.rpartition(": ")
+    return bool(colon) and ending in said
 
 
 def _format_diagnosis(explained: Explanation, *, verbose: bool) -> Iterator[str]:
@@ -308,7 +314,7 @@ def _list_sections(explained: Explanation, *, verbose: bool) -> Iterator[tuple[s
         return
     for metric in explained.metrics:  # Only the user knows whether a query measures the right thing.
         for query in metric.queries:
-            yield f"Query for {metric.name}", (f"  {line}" for line in query.promql.splitlines())
+            yield f"Query for {metric.name}", [f"  {format_promql(query.promql)}"]
     yield "Extensions", explained.extensions
 
 

@@ -5,10 +5,10 @@ import re
 from typing import Final
 
 from controller.cli.flags import add_no_headers_flag, add_output_flag
-from controller.cli.hints import qualify_commands
 from controller.cli.output import format_table, print_lines, print_object
 from controller.cli.prometheus_flags import add_workload_flags, open_workload, print_note, read_server_settings
 from controller.tools.errors import EXIT_OK, CommandError, UsageError
+from controller.tools.shell import kubectl, mention
 from controller.util.text import escape_controls
 
 USAGE: Final = "TYPE/NAME [--match TEXT] [FLAGS]"
@@ -49,8 +49,9 @@ async def run(args: argparse.Namespace) -> int:
             notes = "; ".join(["needs a rule"] * item.needs_rule + [re.split("[;,]", note)[0] for note in item.notes])
             rows.append([item.series, item.type or "<none>", value, notes, *[item.query] * args.wide])
         print_lines(*map(escape_controls, format_table(rows)))
-        command = f"kubectl hpa create {subject} -n {workload.namespace} --metric METRIC --target VALUE --max COUNT"
-        print_note(qualify_commands(f"to scale on one, run `{command}`", args))
+        flags = ("--metric", "METRIC", "--target", "VALUE", "--max", "COUNT")
+        command = kubectl("hpa", "create", subject, "-n", workload.namespace, *flags)
+        print_note(f"to scale on one, run {mention(command)}")
     if len(names) > RESOLVED_MAX:
         print_note(f"{len(names) - RESOLVED_MAX} more series are not shown; narrow the list with --match")
     elif not args.match and args.output == "text":

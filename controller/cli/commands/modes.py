@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING, Final
 
 from controller.cli.connection_flags import add_connection_flags, build_location
 from controller.cli.flags import add_no_headers_flag, add_output_flag
-from controller.cli.hints import qualify_command
 from controller.cli.output import print_error, print_lines, print_object, program_name
 from controller.tools.errors import EXIT_FAILED, EXIT_OK, UsageError
+from controller.tools.shell import Command, mention
 from controller.util.flags import namespace
 from controller.util.text import printable
 
@@ -93,10 +93,10 @@ def _report_problems(args: argparse.Namespace, command: str, result: "ModesResul
     for name in result.unverified:
         print_error(f"warning: you lack permission to check that namespace {name} exists", EXIT_OK)
     if command not in ("modes", "freeze") and namespaces and modes.default == "freeze":
-        message = f"all namespaces are still frozen; run `{_format_unfreeze(args, '--all')}` to end the global freeze"
+        message = f"all namespaces are still frozen; run {_mention_unfreeze(args, '--all')} to end the global freeze"
         code = print_error(message, EXIT_FAILED if command == "unfreeze" else EXIT_OK)
     elif command == "unfreeze" and not namespaces and modes.frozen:
-        message = f"still frozen: {', '.join(modes.frozen)}; run `{_format_unfreeze(args, 'NAMESPACE')}` for each"
+        message = f"still frozen: {', '.join(modes.frozen)}; run {_mention_unfreeze(args, 'NAMESPACE')} for each"
         code = print_error(message, EXIT_OK if result.has_changed else EXIT_FAILED)
     if not result.is_watched:
         # Modes may be prepared before an installation, but a freeze must never falsely appear to work.
@@ -108,6 +108,6 @@ def _report_problems(args: argparse.Namespace, command: str, result: "ModesResul
     return code
 
 
-def _format_unfreeze(args: argparse.Namespace, scope: str) -> str:
-    config_map = f" --modes-configmap={args.modes_configmap}" if args.modes_configmap else ""
-    return qualify_command(f"{program_name()} unfreeze {scope}{config_map}", args)
+def _mention_unfreeze(args: argparse.Namespace, scope: str) -> str:
+    flags = [f"--modes-configmap={args.modes_configmap}"] if args.modes_configmap else []
+    return mention(Command((*program_name().split(), "unfreeze", scope, *flags)))

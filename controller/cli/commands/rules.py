@@ -18,6 +18,7 @@ from controller.metrics.options import FAMILIES, PROMETHEUS, ServerSettings, Sou
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.rules import AdapterRules, parse_rules, read_rules
 from controller.tools.errors import EXIT_FAILED, EXIT_OK, CommandError, ResponseError, UnreachableError, UsageError
+from controller.tools.formatting import format_promql
 from controller.util.flags import add_all
 from controller.util.text import escape_controls
 
@@ -107,7 +108,7 @@ async def _evaluate(args: argparse.Namespace, rules: AdapterRules, installed: "S
 
 def _print(args: argparse.Namespace, result: "Listing | EvaluatedHPA", lines: Iterator[str]) -> None:
     if args.output == "text":
-        print_lines(*(escape_controls(part) for line in lines for part in line.rstrip().split("\n")))
+        print_lines(*(escape_controls(line.rstrip()) for line in lines))
     else:
         print_object(result, args.output)
     for note in result.notes:
@@ -125,17 +126,17 @@ def _format_table(listing: "Listing", *, has_header: bool) -> Iterator[str]:
     for query in listing.queries:
         yield f"\n{query.name}, for HPAs in namespace {query.namespace}"
         yield f"  Value:   {query.value_path}"
-        yield f"  PromQL:  {query.promql}"
+        yield f"  PromQL:  {format_promql(query.promql)}"
 
 
 def _format_evaluation(result: "EvaluatedHPA") -> Iterator[str]:
     yield result.hpa
     for metric in result.metrics:
-        yield f"\n{metric.name} ({metric.type})"
+        yield from ("", f"{metric.name} ({metric.type})")
         if metric.template:
-            yield f"  Rule:    {metric.template}"
+            yield f"  Rule:    {' '.join(metric.template.split())}"
         for query in metric.queries:
-            yield f"  PromQL:  {query.promql}"
+            yield f"  PromQL:  {format_promql(query.promql)}"
             yield f"  Result:  {query.source} {query.result}"
         yield from (f"           {name}: {value:.15g}" for name, value in metric.values.items())
         if metric.error and all(cause.text != metric.error for cause in metric.causes):

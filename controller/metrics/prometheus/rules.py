@@ -281,7 +281,7 @@ class _Reader:
         if keys & HELM_KEYS and not keys & CONFIG_KEYS:
             fields = self.fields(node, HELM_KEYS)
             if name := self.text(fields.get("existing")):
-                message = f"the rules are in another file; use the output of `kubectl get configmap {name} -o yaml`"
+                message = f"the rules are in ConfigMap {name!r}; use the output of `kubectl get configmap NAME -o yaml`"
                 raise self.error(fields["existing"], message)
             sections = "custom", "external", "resource"
             custom, external, usage = map(fields.get, sections)

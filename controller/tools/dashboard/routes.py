@@ -29,6 +29,7 @@ from controller.tools.dashboard.model import (
 from controller.tools.explain.response import format_alternatives, list_steps
 from controller.tools.formatting import format_duration
 from controller.tools.localtime import find_zone, format_local, localize
+from controller.tools.shell import format_commands, kubectl
 from controller.tools.summary import NS_PER_MS
 from controller.util.text import printable
 from controller.util.version import __version__
@@ -149,6 +150,7 @@ _templates.policies["json.dumps_kwargs"] = {"separators": (",", ":")}
 _templates.globals.update(
     version=__version__,
     link=format_query,
+    kubectl=lambda *arguments: format_commands(kubectl(*arguments)),
     list_events=_list_events,
     build_timeline_figure=build_timeline_figure,
     list_steps=list_steps,

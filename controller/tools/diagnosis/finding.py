@@ -1,6 +1,6 @@
 """The result of a rule, and the phrases that several rules use."""
 
-import shlex
+import re
 from collections.abc import Collection
 from typing import Final, Literal
 
@@ -9,11 +9,14 @@ import msgspec
 from controller.api.spec import Autoscaler, Reference
 from controller.tools.diagnosis.codes import LINKS, Code, Fix, Link, Trait
 from controller.tools.formatting import format_names, plural
+from controller.tools.shell import Command, format_commands, kubectl
 
 Severity = Literal["problem", "advice"]
 FieldPath = tuple[str | int, ...]
+Snippet = str | tuple[Command, ...]
 
 
+_RESOURCE_TYPE: Final = re.compile("[a-z][-.a-z0-9]*")
 TARGET_PATH: Final = ("spec", "scaleTargetRef")
 
 
@@ -30,7 +33,7 @@ class Finding(msgspec.Struct, frozen=True):
         hpas: The keys of the affected HPAs, if the subject is not a single HPA.
         link: The link that is broken. `diagnose` takes it from the code unless the rule sets it.
         is_inferred: Whether the finding is a possible cause instead of an observed fact.
-        snippet: A command or YAML that applies the remedy, or "". It is printed without wrapping.
+        snippet: The commands that apply the remedy, or text that is ready to print, such as YAML. It may be empty.
         needs_review: Whether only `doctor`, which asks Prometheus for the series, can say more.
     """
 
@@ -45,7 +48,7 @@ class Finding(msgspec.Struct, frozen=True):
     hpas: tuple[str, ...] = ()
     link: Link = ""
     is_inferred: bool = False
-    snippet: str = ""
+    snippet: Snippet = ""
     needs_review: bool = False
 
     @property
@@ -79,7 +82,8 @@ class ReportedFinding(msgspec.Struct, frozen=True, kw_only=True):
         hpas: The keys of the affected HPAs, if the subject is not a single HPA.
         link: The broken link of the chain from the target to the metric's response, or "".
         is_inferred: Whether this is a possible cause instead of an observed fact.
-        snippet: A command or YAML that applies the remedy, or "".
+        snippet: The quoted commands or the YAML that apply the remedy, or "".
+        commands: The arguments of the commands in `snippet`, if the client may need to quote them with its own flags.
         container: The container to change, or "".
         remedy: The fix, or "" if the evidence supports none.
         is_decision: Whether the remedy needs a person's judgment, instead of being a tested action.
@@ -95,6 +99,7 @@ class ReportedFinding(msgspec.Struct, frozen=True, kw_only=True):
     link: Link = ""
     is_inferred: bool = msgspec.field(default=False, name="inferred")
     snippet: str = ""
+    commands: tuple[Command, ...] = ()
     container: str = ""
     is_decision: bool = msgspec.field(default=False, name="decision")
     needs_review: bool = msgspec.field(default=False, name="needsReview")
@@ -102,12 +107,17 @@ class ReportedFinding(msgspec.Struct, frozen=True, kw_only=True):
     @classmethod
     def from_finding(cls, finding: Finding) -> "ReportedFinding":
         """Select the fields of a finding that are reported."""
-        return cls(**{name: getattr(finding, name) for name in cls.__struct_fields__})
+        fields = {name: getattr(finding, name) for name in cls.__struct_fields__ if name != "commands"}
+        if not isinstance(finding.snippet, str):
+            fields |= {"snippet": format_commands(*finding.snippet), "commands": finding.snippet}
+        return cls(**fields)
 
     def to_finding(self) -> Finding:
         """Convert the finding back. Raises ValueError if a newer controller reported a code that is unknown here."""
-        fields = {name: getattr(self, name) for name in self.__struct_fields__ if name != "is_decision"}
-        return Finding(**fields | {"code": Code(self.code)})
+        fields = {
+            name: getattr(self, name) for name in self.__struct_fields__ if name not in ("is_decision", "commands")
+        }
+        return Finding(**fields | {"code": Code(self.code), "snippet": self.commands or self.snippet})
 
     def format_fix(self) -> list[str]:
         """Return the line with the remedy, followed by the snippet's lines, which are indented by two spaces."""
@@ -132,12 +142,15 @@ def format_target(target: Reference) -> str:
     return f"{target.kind} {target.name}"
 
 
-def format_kubectl(hpa: Autoscaler, verb: str, flags: str = "") -> str:
-    """Format a kubectl command for an HPA's target. Tenants choose the names, so they are quoted for the shell."""
+def build_target_snippet(hpa: Autoscaler, verb: str, *flags: str) -> Snippet:
+    """Build a kubectl command for an HPA's target, or nothing if kubectl would not read the target as one object."""
     target = hpa.spec.target
     group = target.api_version.rpartition("/")[0]
     kind = target.kind.lower() + ("" if group in ("", "apps") else f".{group}")
-    return f"kubectl {verb} {shlex.quote(f'{kind}/{target.name}')} --namespace={hpa.namespace} {flags}".rstrip()
+    # A tenant chooses the kind, which could be a flag such as --server=HOST, or a list of kinds.
+    if not _RESOURCE_TYPE.fullmatch(kind):
+        return ""
+    return (kubectl(verb, f"{kind}/{target.name}", f"--namespace={hpa.namespace}", *flags),)
 
 
 def format_count(noun: str, names: Collection[str], shown: int = 3) -> str:

@@ -13,8 +13,9 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import MetricSpec, get_source_name
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.ecosystem import KEDA, METRICS_SERVER, find_tool
-from controller.tools.diagnosis.finding import Finding, format_count
+from controller.tools.diagnosis.finding import Finding, Snippet, format_count
 from controller.tools.diagnosis.snapshot import ApiProvider, ServedApis
+from controller.tools.shell import kubectl, mention
 
 UNAVAILABLE: Final = ("the server is currently unable to handle the request", "service unavailable")
 """Errors that the API server returns when an aggregated API's backend is down."""
@@ -68,7 +69,7 @@ def check_metrics_apis(
         code = Code.API_MISSING
         text = f"{api.group} is not installed"
         remedy = api.provider
-        snippet = ""
+        snippet: Snippet = ""
         if broken := next((version for version in api.versions if version in apis.unavailable), None):
             code = Code.API_UNAVAILABLE
             text = f"{broken} is unavailable ({apis.unavailable[broken]})"
@@ -100,14 +101,15 @@ def _needs(
     return has_failed or api.family in (("resource",) if from_apis is None else from_apis)
 
 
-def _fix_unavailable(version: str, reason: str, provider: ApiProvider | None) -> tuple[str, str]:
+def _fix_unavailable(version: str, reason: str, provider: ApiProvider | None) -> tuple[str, Snippet]:
     """Return the remedy and the command for an APIService whose Available condition has this reason."""
     api_service = ".".join(reversed(version.split("/")))
     if provider is None:
-        return f"ask an administrator to check the pods behind `kubectl get apiservice {api_service}`", ""
+        command = mention(kubectl("get", "apiservice", api_service))
+        return f"ask an administrator to check the pods behind {command}", ""
     if reason.startswith("ServiceNotFound"):
         return f"{provider} does not exist; install its program again, which also replaces this APIService", ""
-    logs = f"read its log with `{provider.logs_command}`"
+    logs = f"read its log with {mention(provider.logs_command)}"
     if not reason.startswith(_NO_READY_PODS):
         remedy = (
             f"the API server gets no valid response from {provider}; {logs}. After a timeout, allow traffic from the "
@@ -125,7 +127,9 @@ def _fix_unavailable(version: str, reason: str, provider: ApiProvider | None) ->
     if provider.release:
         return f"{remedy} to the values of Helm release {provider.release}", f"args:\n- {_INSECURE_TLS}"
     patch = json.dumps([{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": _INSECURE_TLS}])
-    return remedy, f"kubectl patch deployment {provider.name} -n {provider.namespace} --type=json -p '{patch}'"
+    return remedy, (
+        kubectl("patch", "deployment", provider.name, "-n", provider.namespace, "--type=json", "-p", patch),
+    )
 
 
 def explain_api_error(metrics: Sequence[MetricSpec], error: str, apis: ServedApis) -> tuple[str, str]:
@@ -153,7 +157,7 @@ def explain_api_error(metrics: Sequence[MetricSpec], error: str, apis: ServedApi
             similar = "".join(f", but it lists {other}" for other in difflib.get_close_matches(name, listed, n=1))
             evidence += f"; the API does not list {name}{similar}" if listed else "; the API lists no metrics at all"
         if remedy and provider:
-            remedy += f"; `{provider.logs_command}` shows the errors of the API's server"
+            remedy += f"; {mention(provider.logs_command)} shows the errors of the API's server"
         return evidence if remedy else "", remedy
     return "", ""
 

@@ -2,7 +2,6 @@
 
 import json
 import re
-import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -13,12 +12,20 @@ from controller.api.observed import Scale
 from controller.api.spec import Autoscaler
 from controller.api.status import Status
 from controller.tools.diagnosis.codes import Code
-from controller.tools.diagnosis.finding import Finding, format_count, format_kubectl, format_target, suggest_safeguard
+from controller.tools.diagnosis.finding import (
+    Finding,
+    Snippet,
+    build_target_snippet,
+    format_count,
+    format_target,
+    suggest_safeguard,
+)
 from controller.tools.diagnosis.reports import quote_event
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, DecidedSync, SelectedPod, Workload
 from controller.tools.diagnosis.syncs import depends_on_pods
 from controller.tools.diagnosis.workload import list_own_pods
 from controller.tools.formatting import format_duration, metric_name
+from controller.tools.shell import kubectl
 from controller.util.timestamps import NANOSECONDS
 
 _CREATION_NS: Final = 60 * NANOSECONDS
@@ -65,16 +72,16 @@ def check_pod_count(
     text = f"only {existing} of {scale.replicas} pods exist" if existing else f"none of {scale.replicas} pods exists"
     text += f"; {target} reports {reports}" if reports else f" after {format_duration(now_ns - changed_ns)}"
     remedy = "check the target's events and its controller's log"
-    snippet = format_kubectl(hpa, "describe")
+    snippet = build_target_snippet(hpa, "describe")
     if quota := _QUOTA.search(reports):
         remedy = f"raise ResourceQuota {quota[1]} to fit maxReplicas, or lower maxReplicas"
-        snippet = _format_quota_patch(hpa, quota, hpa.spec.replicas_max - existing)
+        snippet = _build_quota_patch(hpa, quota, hpa.spec.replicas_max - existing)
     elif "FailedCreate" in reports:
         remedy = "change the pod template or the policy that the message names, so that the pods are admitted"
     yield Finding(Code.PODS_MISSING if existing else Code.NO_PODS, text, remedy, snippet=snippet)
 
 
-def _format_quota_patch(hpa: Autoscaler, quota: re.Match[str], pods: int) -> str:
+def _build_quota_patch(hpa: Autoscaler, quota: re.Match[str], pods: int) -> Snippet:
     """Return the command that makes room for more pods, or "" if the amounts in the message cannot be parsed."""
     try:
         requested, used = (dict(pair.split("=") for pair in quota[group].split(",")) for group in (2, 3))
@@ -84,8 +91,8 @@ def _format_quota_patch(hpa: Autoscaler, quota: re.Match[str], pods: int) -> str
         }
     except (ValueError, KeyError):
         return ""
-    patch = shlex.quote(json.dumps({"spec": {"hard": hard}}))
-    return f"kubectl patch resourcequota/{quota[1]} --namespace={hpa.namespace} --patch={patch}"
+    patch = json.dumps({"spec": {"hard": hard}})
+    return (kubectl("patch", f"resourcequota/{quota[1]}", f"--namespace={hpa.namespace}", f"--patch={patch}"),)
 
 
 def check_samples(sync: DecidedSync, workload: Workload) -> Iterator[Finding]:
@@ -103,7 +110,7 @@ def check_samples(sync: DecidedSync, workload: Workload) -> Iterator[Finding]:
             Code.SAMPLES_MISSING,
             f"{metric_name(sync.metric)} has no sample for {format_count('ready pod', missing)}, which damps scaling",
             "check whether these pods share a node, and look for scrape errors in the log of the metrics API's server",
-            snippet=f"kubectl get pods --namespace={sync.hpa.namespace} --output=wide",
+            snippet=(kubectl("get", "pods", f"--namespace={sync.hpa.namespace}", "--output=wide"),),
         )
 
 
@@ -124,8 +131,8 @@ def check_pod_states(hpa: Autoscaler, workload: Workload, now_ns: int) -> Iterat
         if hpa.spec.target.kind == "StatefulSet" and isinstance(scale, Scale) and scale.replicas > len(pods):
             text += f"; the StatefulSet has not created the other {scale.replicas - len(pods)}"
             remedy += "; unless podManagementPolicy is Parallel, one unready pod stops a StatefulSet from scaling"
-        snippet = f"kubectl describe pod/{stuck[0].pod.name} --namespace={hpa.namespace}"
-        yield Finding(Code.PODS_NOT_READY, text, remedy, snippet=snippet)
+        describe = kubectl("describe", f"pod/{stuck[0].pod.name}", f"--namespace={hpa.namespace}")
+        yield Finding(Code.PODS_NOT_READY, text, remedy, snippet=(describe,))
     if resizing := [item for item in pods if item.is_ready and "ResizePending" in item.fault]:
         reason, remedy = _describe_unready(resizing)
         text = f"{len(resizing)} of {len(pods)} pods lack the resources in their spec, which utilization is based on"

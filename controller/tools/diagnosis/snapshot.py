@@ -24,6 +24,7 @@ from controller.tools.diagnosis.codes import Link
 from controller.tools.diagnosis.ecosystem import Origin
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.reports import OtherAutoscaler, find_pod_fault, get_time_ns, has_crashed
+from controller.tools.shell import Command, kubectl
 from controller.tools.summary import Row, find_deciding_metric
 
 Limits = Mapping[str, Mapping[str, int]]
@@ -145,9 +146,9 @@ class ApiProvider(msgspec.Struct, frozen=True):
         return f"Service {self.namespace}/{self.name}"
 
     @property
-    def logs_command(self) -> str:
+    def logs_command(self) -> Command:
         """The command that prints the log of one of the Service's pods."""
-        return f"kubectl logs -n {self.namespace} service/{self.name}"
+        return kubectl("logs", "-n", self.namespace, f"service/{self.name}")
 
 
 class ServedApis(msgspec.Struct, frozen=True):

@@ -2,11 +2,13 @@
 
 import difflib
 import json
-import shlex
+import sys
+import textwrap
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+import yaml
 from msgspec.structs import replace
 
 from controller.algorithm.replica_calculator.pods import (
@@ -42,7 +44,8 @@ from controller.tools.diagnosis.finding import (
     TARGET_PATH,
     FieldPath,
     Finding,
-    format_kubectl,
+    Snippet,
+    build_target_snippet,
     format_target,
     suggest_safeguard,
 )
@@ -59,6 +62,7 @@ from controller.tools.diagnosis.snapshot import (
 from controller.tools.diagnosis.spec import list_metrics
 from controller.tools.diagnosis.syncs import count_revisions, depends_on_pods, is_at_limit, list_container_names
 from controller.tools.formatting import format_amount, format_replicas, plural, resource_name
+from controller.tools.shell import kubectl
 
 _BUILT_IN_GROUPS: Final = ("", "apps", "batch", "extensions")
 """The groups whose scalable kinds are known without discovery."""
@@ -90,7 +94,7 @@ def check_target(
     elif workload.exists is False:
         text = f"{format_target(target)} does not exist in namespace {namespace}, so every sync fails"
         remedy = "create it, correct the kind or the name in scaleTargetRef, or delete the HPA"
-        snippet = f"kubectl get deployments,statefulsets --namespace={namespace}" if sync else ""
+        snippet = (kubectl("get", "deployments,statefulsets", f"--namespace={namespace}"),) if sync else ()
         yield Finding(Code.TARGET_MISSING, text, remedy, path=TARGET_PATH, snippet=snippet)
 
 
@@ -138,7 +142,7 @@ def check_paused_at_zero(
         Code.PAUSED_AT_ZERO,
         f"autoscaling is paused at zero replicas: {reason}{writer}",
         remedy,
-        snippet=format_kubectl(hpa, "scale", f"--replicas={hpa.replicas_min or 1}"),
+        snippet=build_target_snippet(hpa, "scale", f"--replicas={hpa.replicas_min or 1}"),
     )
 
 
@@ -164,7 +168,7 @@ def check_selector(hpa: Autoscaler, workload: Workload) -> Iterator[Finding]:
             f"although {target} reports {format_replicas(scale.status_replicas)}"
         )
         if not workload.pods:
-            snippet = f"kubectl get pods --namespace={hpa.namespace} --show-labels"
+            snippet = (kubectl("get", "pods", f"--namespace={hpa.namespace}", "--show-labels"),)
             yield Finding(Code.SELECTOR_MATCHES_NOTHING, text, f"make {field} match the pods' labels", snippet=snippet)
         elif len(pods) > scale.replicas and len(pods) >= 2 * scale.status_replicas and count_revisions(pods) == 1:
             text += f" ({len(pods) / scale.status_replicas:.3g} pods per replica), and the HPA counts each as a replica"
@@ -187,8 +191,10 @@ def check_other_adapters(
                 Code.OTHER_ADAPTER,
                 f"only KEDA's APIService serves metric {name} of {origin.source}, and it fails: {reading.message}",
                 "check the trigger in the ScaledObject's events, and that KEDA's metrics server runs and is registered",
-                snippet="kubectl get apiservice v1beta1.external.metrics.k8s.io\n"
-                f"kubectl describe scaledobjects --namespace={hpa.namespace}",
+                snippet=(
+                    kubectl("get", "apiservice", "v1beta1.external.metrics.k8s.io"),
+                    kubectl("describe", "scaledobjects", f"--namespace={hpa.namespace}"),
+                ),
             )
         elif keys:
             query = next((annotations[key] for key in keys if key.endswith("prometheus/query")), "")
@@ -199,7 +205,8 @@ def check_other_adapters(
                 remedy += (
                     "; or set the chart value prometheus.url, remove the metric's selector, and add this annotation"
                 )
-                snippet = f"hpa-controller.io/queries: |\n  {name}: {json.dumps(query)}"
+                entry = yaml.safe_dump({name: query}, default_style='"', width=sys.maxsize)
+                snippet = "hpa-controller.io/queries: |\n" + textwrap.indent(entry.rstrip(), "  ")
             yield Finding(Code.OTHER_ADAPTER, f"{text}: {reading.message}", remedy, snippet=snippet)
 
 
@@ -219,7 +226,7 @@ def check_other_writers(
         if other.kind == "ScaledObject" and origin and origin.tool is KEDA:
             if other.faults:
                 text = f"{other.kind} {other.name} reports {'; '.join(other.faults)}"
-                snippet = f"kubectl describe scaledobject/{other.name} --namespace={hpa.namespace}"
+                snippet = (kubectl("describe", f"scaledobject/{other.name}", f"--namespace={hpa.namespace}"),)
                 yield Finding(Code.SCALED_OBJECT_FAILING, text, "correct its triggers, or unpause it", snippet=snippet)
         elif other.kind == "ScaledObject":
             text = f"{other.kind} {other.name} creates a second HPA for {target}"
@@ -235,7 +242,7 @@ def check_other_writers(
             yield Finding(Code.VPA_CONFLICT, text, remedy, "problem" if is_harmful else "advice", TARGET_PATH)
 
 
-def _fix_applied_replicas(hpa: Autoscaler, workload: Workload) -> tuple[str, str]:
+def _fix_applied_replicas(hpa: Autoscaler, workload: Workload) -> tuple[str, Snippet]:
     """Return the remedy and the command that let a manifest stop setting `spec.replicas`, without a reset to 1."""
     target = hpa.spec.target
     tool = workload.origin and workload.origin.tool
@@ -243,14 +250,14 @@ def _fix_applied_replicas(hpa: Autoscaler, workload: Workload) -> tuple[str, str
         metadata = {"name": target.name, "namespace": hpa.namespace}
         spec = {"replicas": workload.scale.replicas}
         body = json.dumps({"apiVersion": target.api_version, "kind": target.kind, "metadata": metadata, "spec": spec})
-        command = f"kubectl apply --server-side --field-manager={HANDOVER_MANAGER} -f - <<< {shlex.quote(body)}"
-        return "give the field a second owner with this command, and then remove it from the manifest", command
+        command = kubectl("apply", "--server-side", f"--field-manager={HANDOVER_MANAGER}", "-f", "-", stdin=body)
+        return "give the field a second owner with this command, and then remove it from the manifest", (command,)
     if workload.origin:
         return suggest_replicas_fix(target, "", workload.origin), ""
     if workload.location:  # A manifest does not show how it is applied.
         return "remove it; if the workload is running, see `kubectl hpa doctor` first, or the count drops to 1", ""
     remedy = "remove it from the manifest, and run this before you apply it, or that apply resets the count to 1"
-    return remedy, f"kubectl apply set-last-applied --namespace={hpa.namespace} -f FILE"
+    return remedy, (kubectl("apply", "set-last-applied", f"--namespace={hpa.namespace}", "-f", "FILE"),)
 
 
 def check_resources(hpa: Autoscaler, workload: Workload, sync: DecidedSync | None = None) -> Iterator[Finding]:

@@ -11,7 +11,7 @@ from controller.api.spec import Autoscaler
 from controller.api.status import Status
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.ecosystem import find_tool, suggest_replicas_fix
-from controller.tools.diagnosis.finding import Finding, format_kubectl, format_target
+from controller.tools.diagnosis.finding import Finding, Snippet, build_target_snippet, format_target
 from controller.tools.diagnosis.reports import get_time_ns
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, DecidedSync, Workload
 from controller.tools.formatting import format_duration
@@ -74,10 +74,10 @@ def check_reverted(
     elif workload.origin:
         text += f"; {workload.origin} manages {format_target(hpa.spec.target)}"
     remedy = suggest_replicas_fix(hpa.spec.target, workload.writer, workload.origin)
-    snippet = ""
+    snippet: Snippet = ""
     if not workload.writer:
         remedy += "; this command shows each writer"
-        snippet = format_kubectl(hpa, "get", "--watch --show-managed-fields --output=yaml")
+        snippet = build_target_snippet(hpa, "get", "--watch", "--show-managed-fields", "--output=yaml")
     yield Finding(Code.WRITE_REVERTED, text, remedy, snippet=snippet)
 
 

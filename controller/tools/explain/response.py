@@ -6,6 +6,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from controller.tools.diagnosis.finding import ReportedFinding
+from controller.tools.formatting import format_promql
 from controller.util.timestamps import parse_rfc3339
 
 
@@ -288,7 +289,7 @@ def _format_metric(metric: MetricExplanation) -> Iterator[str]:
         yield f"failed: {metric.error}"
     for query in metric.queries:
         yield f"the query in {query.source} {query.result}:"
-        yield from (f"  {line}" for line in query.promql.splitlines())
+        yield f"  {format_promql(query.promql)}"
     yield from metric.arithmetic
     if metric.pods_used is None or (metric.error and not metric.pods):
         return

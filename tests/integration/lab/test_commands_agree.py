@@ -160,6 +160,7 @@ def test_doctor_reports_hpas_that_can_never_scale(monkeypatch: pytest.MonkeyPatc
                     "link",
                     "inferred",
                     "snippet",
+                    "commands",
                     "container",
                     "decision",
                     "needsReview",

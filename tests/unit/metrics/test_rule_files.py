@@ -40,7 +40,7 @@ def test_rule_is_found_with_its_line(form: str) -> None:
     [
         (ROLE, "no rules found"),
         (f"{CONFIGMAP}---\n{VALUES}", "several sets of rules, at lines 6, 13"),
-        ("rules: {existing: mine}", "kubectl get configmap mine"),
+        ("rules: {existing: mine}", "in ConfigMap 'mine'"),
         (CONFIGMAP.replace("metricsQuery", "metricQuery"), "file:10: unknown field"),
         (VALUES.replace("custom", "costum"), "file:3: unknown field"),
         ("{{- if .Values.x }}\n" + CONFIGMAP, "helm template"),

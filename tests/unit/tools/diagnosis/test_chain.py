@@ -22,6 +22,7 @@ from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.rules import diagnose_hpa
 from controller.tools.diagnosis.snapshot import DecidedSync, Evidence, SelectedPod, Snapshot, Workload
 from controller.tools.diagnosis.verdict import judge
+from controller.tools.shell import kubectl
 from controller.tools.summary import Row
 from tests.support import builders as b
 from tests.unit.tools.diagnosis.test_syncs import AVERAGE, CPU, MEMORY, SURGE, TEMPLATE, sync
@@ -107,7 +108,7 @@ def test_fix_for_generated_hpa_points_at_its_owner() -> None:
 def test_zero_replicas_are_reported_unless_a_tool_holds_them() -> None:
     idle = [sync(CPU, b.usage(), ())]
     [finding] = diagnose(idle)
-    assert finding.snippet.startswith("kubectl scale deployment/web")
+    assert finding.snippet == (kubectl("scale", "deployment/web", "--namespace=default", "--replicas=1"),)
     assert not diagnose(idle, BY_KEDA)
     assert not diagnose(idle, replace(TEMPLATE, writer="flagger"))
     failing = reports.OtherAutoscaler("ScaledObject", "web", faults=("Ready=False (bad trigger)",))
@@ -119,7 +120,7 @@ def test_metric_of_another_adapter_is_recognized() -> None:
     assert "only KEDA's APIService" in diagnose(failing, BY_KEDA)[0].text
     metadata = {"annotations": {"metric-config.external.jobs.prometheus/query": "sum(jobs)"}}
     [finding] = diagnose(failing, replace(TEMPLATE, hpa_metadata=metadata))
-    assert finding.snippet == 'hpa-controller.io/queries: |\n  jobs: "sum(jobs)"'
+    assert finding.snippet == 'hpa-controller.io/queries: |\n  "jobs": "sum(jobs)"'
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ from controller.api.observed import QueryProbe, QueryTrace
 from controller.api.selectors import LabelSelector
 from controller.api.spec import MetricIdentifier
 from controller.api.status import Status
+from controller.tools.diagnosis.finding import ReportedFinding
 from controller.tools.diagnosis.metrics_apis import check_metrics_apis, explain_api_error
 from controller.tools.diagnosis.snapshot import ApiProvider, DecidedSync, ServedApis
 from controller.tools.diagnosis.syncs import check_values
@@ -71,7 +72,7 @@ def test_unavailable_api_fix(reason: str, provider: ApiProvider | None, remedy: 
     apis = ServedApis(frozenset(), {version: reason}, {version: provider} if provider else {})
     [finding] = check_metrics_apis([make_hpa("web", b.cpu(50))], apis)
     assert remedy in finding.remedy
-    assert finding.snippet == snippet
+    assert ReportedFinding.from_finding(finding).snippet == snippet
 
 
 @pytest.mark.parametrize(
