@@ -51,6 +51,7 @@ def stabilize_recommendation(
     """
     window_ns = settings.downscale_stabilization_ns
     cutoff_ns = monotonic_ns - window_ns
+
     slot: int | None = None
     highest: Recommendation | None = None
     stabilized = desired
@@ -60,6 +61,7 @@ def stabilize_recommendation(
         elif past.replicas > stabilized:
             stabilized = past.replicas
             highest = past
+
     change = conditions.SCALE_DOWN_STABILIZED if stabilized != desired else conditions.READY_FOR_NEW_SCALE
     result = Stabilization(desired, stabilized, change, window_ns, highest=highest)
     return result, history.with_recommendation(Recommendation(desired, monotonic_ns), slot)
@@ -76,10 +78,12 @@ def stabilize_recommendation_with_behaviors(
     up_window_ns, down_window_ns = get_windows_ns(behavior, settings)
     up_cutoff_ns = monotonic_ns - up_window_ns
     down_cutoff_ns = monotonic_ns - down_window_ns
+
     slot: int | None = None
     highest: Recommendation | None = None
     lowest: Recommendation | None = None
-    up_recommendation = down_recommendation = desired
+    up_recommendation = desired
+    down_recommendation = desired
     for index, past in enumerate(history.recommendations or ()):
         if past.at_ns > up_cutoff_ns and past.replicas < up_recommendation:
             up_recommendation = past.replicas
@@ -89,11 +93,14 @@ def stabilize_recommendation_with_behaviors(
             highest = past
         if past.at_ns < up_cutoff_ns and past.at_ns < down_cutoff_ns:
             slot = index
+
     stabilized = min(max(replicas, up_recommendation), down_recommendation)
     if stabilized == desired:
         change = conditions.READY_FOR_NEW_SCALE
+    elif desired >= replicas:
+        change = conditions.SCALE_UP_STABILIZED
     else:
-        change = conditions.SCALE_UP_STABILIZED if desired >= replicas else conditions.SCALE_DOWN_STABILIZED
+        change = conditions.SCALE_DOWN_STABILIZED
     result = Stabilization(desired, stabilized, change, down_window_ns, up_window_ns, highest, lowest)
     return result, history.with_recommendation(Recommendation(desired, monotonic_ns), slot)
 
@@ -103,11 +110,11 @@ def get_windows_ns(behavior: Behavior, settings: Settings) -> tuple[int, int]:
 
     The default of the scale-down window comes from upstream's `maybeInitScaleDownStabilizationWindow`.
     """
-    up_s = behavior.scale_up.window_s
+    up_s = behavior.scale_up.window_s or 0
     down_s = behavior.scale_down.window_s
     if down_s is None:
         down_s = settings.downscale_stabilization_ns // NANOSECONDS
-    return (up_s or 0) * NANOSECONDS, down_s * NANOSECONDS
+    return up_s * NANOSECONDS, down_s * NANOSECONDS
 
 
 def convert_desired_replicas_with_rules(stabilized: int, replicas: int, autoscaler: Autoscaler) -> Limit:
@@ -116,14 +123,9 @@ def convert_desired_replicas_with_rules(stabilized: int, replicas: int, autoscal
     This corresponds to upstream's `convertDesiredReplicasWithRules`.
     """
     rate_limit = min(max(_SCALE_UP_LIMIT_FACTOR * replicas, _SCALE_UP_LIMIT_MINIMUM), REPLICAS_MAX)
-    maximum = autoscaler.spec.replicas_max
-    minimum = autoscaler.replicas_min
-    allowed, reason = (rate_limit, "ScaleUpLimit") if maximum > rate_limit else (maximum, "TooManyReplicas")
-    if stabilized < minimum:
-        return Limit(stabilized, minimum, "TooFewReplicas", rate_limit)
-    if stabilized > allowed:
-        return Limit(stabilized, allowed, reason, rate_limit)
-    return Limit(stabilized, stabilized, "DesiredWithinRange", rate_limit)
+    if stabilized < autoscaler.replicas_min:
+        return Limit(stabilized, autoscaler.replicas_min, "TooFewReplicas", rate_limit)
+    return _limit_from_above(stabilized, rate_limit, autoscaler.spec.replicas_max)
 
 
 def convert_desired_replicas_with_behavior_rate(
@@ -141,19 +143,11 @@ def convert_desired_replicas_with_behavior_rate(
     if stabilized > replicas:
         policies = _calculate_policy_limits(behavior.scale_up, replicas, history, monotonic_ns, _limit_scale_up)
         rate_limit = max(_select_policy(behavior.scale_up, policies, replicas, upwards=True), replicas)
-        maximum = autoscaler.spec.replicas_max
-        allowed, reason = (rate_limit, "ScaleUpLimit") if maximum > rate_limit else (maximum, "TooManyReplicas")
-        if stabilized > allowed:
-            return Limit(stabilized, allowed, reason, rate_limit, policies)
-        return Limit(stabilized, stabilized, "DesiredWithinRange", rate_limit, policies)
+        return _limit_from_above(stabilized, rate_limit, autoscaler.spec.replicas_max, policies)
     if stabilized < replicas:
         policies = _calculate_policy_limits(behavior.scale_down, replicas, history, monotonic_ns, _limit_scale_down)
         rate_limit = min(_select_policy(behavior.scale_down, policies, replicas, upwards=False), replicas)
-        minimum = autoscaler.replicas_min
-        allowed, reason = (rate_limit, "ScaleDownLimit") if minimum < rate_limit else (minimum, "TooFewReplicas")
-        if stabilized < allowed:
-            return Limit(stabilized, allowed, reason, rate_limit, policies)
-        return Limit(stabilized, stabilized, "DesiredWithinRange", rate_limit, policies)
+        return _limit_from_below(stabilized, rate_limit, autoscaler.replicas_min, policies)
     return Limit(stabilized, stabilized, "DesiredWithinRange")
 
 
@@ -163,6 +157,24 @@ def get_longest_policy_period(rules: Rules) -> int:
     This corresponds to upstream's `getLongestPolicyPeriod`.
     """
     return max((policy.period_s for policy in rules.policies), default=0)
+
+
+def _limit_from_above(stabilized: int, rate_limit: int, maximum: int, policies: tuple[PolicyLimit, ...] = ()) -> Limit:
+    """Apply the lower of the rate limit and maxReplicas. If they are equal, maxReplicas is the reason."""
+    if stabilized <= min(rate_limit, maximum):
+        return Limit(stabilized, stabilized, "DesiredWithinRange", rate_limit, policies)
+    if rate_limit < maximum:
+        return Limit(stabilized, rate_limit, "ScaleUpLimit", rate_limit, policies)
+    return Limit(stabilized, maximum, "TooManyReplicas", rate_limit, policies)
+
+
+def _limit_from_below(stabilized: int, rate_limit: int, minimum: int, policies: tuple[PolicyLimit, ...]) -> Limit:
+    """Apply the higher of the rate limit and minReplicas. If they are equal, minReplicas is the reason."""
+    if stabilized >= max(rate_limit, minimum):
+        return Limit(stabilized, stabilized, "DesiredWithinRange", rate_limit, policies)
+    if rate_limit > minimum:
+        return Limit(stabilized, rate_limit, "ScaleDownLimit", rate_limit, policies)
+    return Limit(stabilized, minimum, "TooFewReplicas", rate_limit, policies)
 
 
 def _calculate_policy_limits(

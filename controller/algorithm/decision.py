@@ -41,6 +41,7 @@ def decide(autoscaler: Autoscaler, observation: Observation, history: History, n
 
     `history` comes from the previous sync. `observation` needs pods and readings only if `path_before_metrics`
     returns None.
+
     This is the part before the scale write of upstream's `reconcileAutoscaler`.
     """
     if pipeline.is_needed(autoscaler, observation.status, history):
@@ -63,6 +64,7 @@ def _decide(autoscaler: Autoscaler, observation: Observation, history: History, 
             error=scale.message,
             cause=scale.cause,
         )
+
     is_first = history.recommendations is None
     history = record_initial_recommendation(scale, observation, history, now)
     path = path_before_metrics(autoscaler, scale, status)
@@ -71,10 +73,12 @@ def _decide(autoscaler: Autoscaler, observation: Observation, history: History, 
         problem = None if path else validate_selector(scale, observation.overlapping)
         decision = replace(decision, selector_problem=problem)
         return legacy.decide(decision, autoscaler, scale, observation, now, is_first=is_first)
+
     if path is None:
         decision, updates = _decide_from_metrics(decision, autoscaler, scale, observation, now)
     else:
         decision, updates = _decide_without_metrics(decision, autoscaler)
+
     updates = [conditions.SUCCEEDED_GET_SCALE, *updates]
     if scale.replicas == 0:
         updates += zero.update_at_zero(autoscaler, status)
@@ -95,52 +99,71 @@ def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write
     """
     current = decision.replicas
     desired = decision.desired
-    history = decision.history
-    sync_events = decision.events
-    cause = decision.cause
-    error = decision.error
-    updates = []
-    scaled_to = None
+    result = SyncResult(
+        status=previous,
+        status_changed=False,
+        history=decision.history,
+        events=decision.events,
+        events_after_status=decision.events_after_status,
+        scaled_to=None,
+        replicas_desired=desired,
+        action="none",
+        cause=decision.cause,
+        error=decision.error,
+        status_failure_counts=desired is not None,
+    )
+
+    updates: list[ConditionUpdate] = []
     if write is not None and current is not None and desired is not None:
         summary = f"New size: {desired}; reason: {decision.rescale_reason}"
         if isinstance(write, WriteFailed):
             updates = [conditions.failed_update_scale(write.message)]
-            sync_events += (Event("Warning", "FailedRescale", f"{summary}; error: {write.message}"),)
-            desired = None
-            cause = "internal"
-            error = f"failed to rescale: {write.message}"
+            result = _add_failed_rescale(result, summary, write.message)
         else:
             updates = [conditions.succeeded_rescale(desired), zero.update_after_rescale(autoscaler, previous, desired)]
-            sync_events += (Event("Normal", "SuccessfulRescale", summary),)
-            history = store_scale_event(autoscaler, history, desired - current, now.monotonic_ns)
-            scaled_to = desired
+            result = replace(
+                result,
+                history=store_scale_event(autoscaler, decision.history, desired - current, now.monotonic_ns),
+                events=(*decision.events, Event("Normal", "SuccessfulRescale", summary)),
+                scaled_to=desired,
+                action=direction(desired, current),
+            )
 
-    status = replace(previous, conditions=set_conditions(decision.conditions, updates, now.wall_ns))
     if autoscaler.is_legacy:
         status = legacy.build_status(previous, decision, write, now)
-    elif current is not None:
-        status = Status(
-            replicas_current=current,
-            replicas_desired=previous.replicas_desired if desired is None else desired,
-            last_scale_ns=previous.last_scale_ns if scaled_to is None else now.wall_ns,
-            metrics=decision.metrics,
-            conditions=status.conditions,
-            observed_generation=autoscaler.generation if autoscaler.settings.gates.generation else None,
-        )
-    status_changed = status != previous
-    return SyncResult(
-        # Equal quantities can differ in format, and an unchanged status keeps the stored format.
-        status=status if status_changed else previous,
-        status_changed=status_changed,
-        history=history,
-        events=sync_events,
-        events_after_status=decision.events_after_status,
-        scaled_to=scaled_to,
-        replicas_desired=desired,
-        action="none" if scaled_to is None else direction(scaled_to, current or 0),
-        cause=cause,
-        error=error,
-        status_failure_counts=desired is not None,
+    else:
+        status = _build_status(autoscaler, decision, result, updates, now)
+    # Equal quantities can differ in format, and an unchanged status keeps the stored format.
+    return result if status == previous else replace(result, status=status, status_changed=True)
+
+
+def _add_failed_rescale(result: SyncResult, summary: str, message: str) -> SyncResult:
+    return replace(
+        result,
+        events=(*result.events, Event("Warning", "FailedRescale", f"{summary}; error: {message}")),
+        replicas_desired=None,
+        cause="internal",
+        error=f"failed to rescale: {message}",
+        status_failure_counts=False,
+    )
+
+
+def _build_status(
+    autoscaler: Autoscaler, decision: Decision, result: SyncResult, updates: list[ConditionUpdate], now: Now
+) -> Status:
+    """Build the new status, like upstream's `setStatus`. `result` still holds the previous status."""
+    previous = result.status
+    new_conditions = set_conditions(decision.conditions, updates, now.wall_ns)
+    if decision.replicas is None:
+        return replace(previous, conditions=new_conditions)
+
+    return Status(
+        replicas_current=decision.replicas,
+        replicas_desired=previous.replicas_desired if result.replicas_desired is None else result.replicas_desired,
+        last_scale_ns=previous.last_scale_ns if result.scaled_to is None else now.wall_ns,
+        metrics=decision.metrics,
+        conditions=new_conditions,
+        observed_generation=autoscaler.generation if autoscaler.settings.gates.generation else None,
     )
 
 
@@ -186,6 +209,7 @@ def validate_selector(scale: Scale, overlapping: tuple[str, ...]) -> SelectorPro
     if not scale.selector:
         event = Event("Warning", "SelectorRequired", "selector is required")
         return SelectorProblem(event.message, conditions.SELECTOR_MISSING, event)
+
     try:
         selectors.parse(scale.selector)
     except selectors.SelectorError as error:
@@ -193,6 +217,7 @@ def validate_selector(scale: Scale, overlapping: tuple[str, ...]) -> SelectorPro
         return SelectorProblem(
             message, conditions.invalid_selector(message), Event("Warning", "InvalidSelector", message)
         )
+
     if len(overlapping) > 1:
         keys = " ".join(overlapping)
         message = f"pods matching selector {scale.selector!r} are controlled by multiple HPAs, including [{keys}]"
@@ -216,7 +241,9 @@ def _decide_from_metrics(
 ) -> tuple[Decision, list[ConditionUpdate]]:
     settings = autoscaler.settings
     overlapping = observation.overlapping
-    problem = validate_selector(scale, overlapping[:2] if settings.gates.optimized_selector_store else overlapping)
+    if settings.gates.optimized_selector_store:
+        overlapping = overlapping[:2]  # Upstream stops searching at the second HPA, so its message names two.
+    problem = validate_selector(scale, overlapping)
     if problem is not None:
         decision = replace(decision, path=Path.SELECTOR_REFUSED, events=(problem.event,), selector_problem=problem)
         return _fail(decision, problem.error), [problem.change]
@@ -229,6 +256,7 @@ def _decide_from_metrics(
         decision, evaluation = rollout.correct_evaluation(
             decision, evaluation, autoscaler, observation.readings, context
         )
+
     results = evaluation.results
     failures = [result for result in results if isinstance(result, MetricFailure)]
     decision = replace(
@@ -243,20 +271,32 @@ def _decide_from_metrics(
         return _fail(decision, evaluation.error or ""), [evaluation.change]
 
     proposed = max(evaluation.replicas, 0)
-    current = scale.replicas
+    decision, updates = _apply_behavior(decision, autoscaler, proposed, scale.replicas, evaluation.name, now)
+    return decision, [evaluation.change, *updates]
+
+
+def _apply_behavior(
+    decision: Decision, autoscaler: Autoscaler, proposed: int, current: int, metric_name: str, now: Now
+) -> tuple[Decision, list[ConditionUpdate]]:
+    """Turn the metrics' proposal into the desired replicas, through the stabilization windows and the limits."""
     behavior = autoscaler.spec.behavior
-    inputs = proposed, current, autoscaler, decision.history, now.monotonic_ns
     if behavior is None:
-        stabilization, limit, history = normalize_desired_replicas(*inputs)
+        stabilization, limit, history = normalize_desired_replicas(
+            proposed, current, autoscaler, decision.history, now.monotonic_ns
+        )
     else:
-        stabilization, limit, history = normalize_desired_replicas_with_behaviors(*inputs, behavior)
+        stabilization, limit, history = normalize_desired_replicas_with_behaviors(
+            proposed, current, autoscaler, decision.history, now.monotonic_ns, behavior
+        )
+
     desired = limit.limited
-    reason = _format_rescale_reason(proposed, current, evaluation.name)
+    reason = _format_rescale_reason(proposed, current, metric_name)
     # The user raised minReplicas while the target was scaled to zero.
     lifted_to_min = current == 0 and desired < autoscaler.replicas_min
     if lifted_to_min:
         desired = autoscaler.replicas_min
         reason = reason or BELOW_MIN
+
     decision = replace(
         decision,
         path=Path.METRICS,
@@ -267,7 +307,7 @@ def _decide_from_metrics(
         limit=limit,
         lifted_to_min=lifted_to_min,
     )
-    return decision, [evaluation.change, stabilization.change, conditions.scaling_limited(limit.reason)]
+    return decision, [stabilization.change, conditions.scaling_limited(limit.reason)]
 
 
 def _fail(decision: Decision, error: str) -> Decision:

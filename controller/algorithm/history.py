@@ -164,10 +164,7 @@ def get_replicas_change_per_period(events: tuple[ScaleEvent, ...], period_s: int
 
 
 def _with_event(events: tuple[ScaleEvent, ...], event: ScaleEvent, cutoff_ns: int) -> tuple[ScaleEvent, ...]:
-    marked = tuple(
-        ScaleEvent(old.change, old.at_ns, outdated=True) if old.at_ns < cutoff_ns and not old.outdated else old
-        for old in events
-    )
+    marked = tuple(replace(old, outdated=True) if old.at_ns < cutoff_ns else old for old in events)
     slot = max((index for index, old in enumerate(marked) if old.outdated), default=None)
     return _store(marked, event, slot)
 

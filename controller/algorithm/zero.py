@@ -62,15 +62,20 @@ def _uses_condition(autoscaler: Autoscaler, status: Status) -> bool:
 def _should_adopt(autoscaler: Autoscaler, status: Status) -> bool:
     """Return whether the last sync wanted zero replicas or was active at zero, but did not set the condition."""
     gates = autoscaler.settings.gates
+    is_adoption_enabled = gates.infers_scale_to_zero and gates.zero_needs_condition
+    may_be_idle = autoscaler.replicas_min == 0 and autoscaler.has_object_or_external_metric()
+    if not is_adoption_enabled or not may_be_idle:
+        return False
+
     active = status.condition(conditions.SCALING_ACTIVE)
-    if not (gates.infers_scale_to_zero and gates.zero_needs_condition) or active is None or has_condition(status):
+    if active is None or status.replicas_desired != 0 or has_condition(status):
         return False
-    if autoscaler.replicas_min != 0 or status.replicas_desired != 0 or not autoscaler.has_object_or_external_metric():
-        return False
-    # A sync can fail on a metric or on the selector at zero only if it considers the target idle.
-    failed_at_zero = status.replicas_current == 0 and active.reason not in ("ScalingDisabled", "LimitExceeded")
-    able = status.condition(conditions.ABLE_TO_SCALE)
+
     # A failed scale write leaves desiredReplicas as it was, which is 0 for a new HPA.
+    able = status.condition(conditions.ABLE_TO_SCALE)
     is_outdated = able is not None and able.reason == "FailedUpdateScale" and UNCONFIRMED not in able.message
     wanted_zero = active.status == "True" and not is_outdated
+
+    # A sync can fail on a metric or on the selector at zero only if it considers the target idle.
+    failed_at_zero = status.replicas_current == 0 and active.reason not in ("ScalingDisabled", "LimitExceeded")
     return wanted_zero or failed_at_zero

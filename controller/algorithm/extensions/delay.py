@@ -56,6 +56,7 @@ def track_delays(
         return {}
     started = {effect.delays: now.monotonic_ns for effect in effects if effect.delays}
     timers = started | dict(decision.history.extensions.delayed_since_ns)
+
     current = decision.replicas or 0
     needed = _get_needed_replicas(autoscaler, decision, pods, now)
     if needed is not None and needed <= current:
@@ -69,20 +70,25 @@ def track_delays(
 def _get_needed_replicas(autoscaler: Autoscaler, decision: Decision, pods: tuple[Pod, ...], now: Now) -> int | None:
     """Return the replicas that the highest measured usage ratio calls for, or None if the metrics prove nothing."""
     evaluation = decision.evaluation
-    current = decision.replicas or 0
     if evaluation is None or evaluation.error is not None:
         return None
+
     proposals = [result for result in evaluation.results if isinstance(result, Proposal)]
     details = [proposal.details for proposal in proposals]
     warm_ns = now.wall_ns - autoscaler.spec.extensions.warm_up_ns - _SAMPLE_LAG_NS
     warm = [pod.name for pod in pods if pod.ready and is_ready(pod) and pod.ready.since_ns <= warm_ns]
-    for item in details:
-        # A warm pod without a sample shows nothing.
-        if isinstance(item, PerPodDetails) and GroupReason.READY not in map(item.grouping.reasons.get, warm):
-            return None
+    if not all(_has_warm_sample(item, warm) for item in details if isinstance(item, PerPodDetails)):
+        return None
+
+    current = decision.replicas or 0
     ratio = max((item.usage.ratio if isinstance(item, PerPodDetails) else item.ratio for item in details), default=1)
     needed = current if evaluation.tolerance.is_within(ratio) else ceil_to_int32(ratio * current)
     if ratio < 1:
         # The ratio may have been measured on fewer pods than there are replicas.
         needed = min(needed, max(proposal.replicas for proposal in proposals))
     return min(max(needed, autoscaler.replicas_min), autoscaler.spec.replicas_max)
+
+
+def _has_warm_sample(details: PerPodDetails, warm: list[str]) -> bool:
+    """Return whether the metric counted a sample of one of the warm pods."""
+    return any(details.grouping.reasons.get(name) is GroupReason.READY for name in warm)

@@ -42,12 +42,15 @@ def hold_recommendations(
     held = before.extensions.held
     known = (*held, *(before.recommendations or ()))
     synced_ns = before.extensions.synced_ns or max((entry.at_ns for entry in known), default=now.monotonic_ns)
+
     gap_ns = now.monotonic_ns - synced_ns
     is_outage = decision.desired is None or _describe_unready(autoscaler, decision, pods) is not None
-    lost_ns = gap_ns if is_outage else gap_ns - SYNC_GAP_MAX_NS - autoscaler.spec.extensions.sync_period_ns
+    normal_gap_ns = autoscaler.spec.extensions.sync_period_ns + SYNC_GAP_MAX_NS
+    lost_ns = gap_ns if is_outage else gap_ns - normal_gap_ns
     if lost_ns > 0:
         latest = {entry.replicas: entry.at_ns for entry in sorted(known, key=lambda entry: entry.at_ns)}
         held = tuple(Recommendation(replicas, at_ns + lost_ns) for replicas, at_ns in latest.items())
+
     behavior = autoscaler.spec.behavior
     settings = autoscaler.settings
     window_ns = settings.downscale_stabilization_ns if behavior is None else get_windows_ns(behavior, settings)[1]
@@ -64,6 +67,7 @@ def get_effect(autoscaler: Autoscaler, decision: Decision, pods: tuple[Pod, ...]
         return None
     if cause := _describe_unready(autoscaler, decision, pods):
         return Effect("outage", f"not scaling down because {cause}", floor=current, delays="down")
+
     floor = min(current, max((entry.replicas for entry in decision.history.extensions.held), default=0))
     message = f"keeping {floor} replicas because the outage does not count towards the scale-down window"
     return Effect("outage", message, floor=floor, delays="down") if floor > desired else None
@@ -73,12 +77,17 @@ def _describe_unready(autoscaler: Autoscaler, decision: Decision, pods: tuple[Po
     """Return why pod readiness makes a low proposal meaningless, or None if it does not."""
     if pods and not get_ready_pods_count(pod for pod in pods if not pod.deleted):
         return "no pod is ready"
-    for result in decision.evaluation.results if decision.evaluation else ():
-        if isinstance(result, Proposal) and isinstance(details := result.details, SingleValueDetails):
-            # A custom resource may never have pods or report status.replicas.
-            if decision.replicas and details.replicas == 0 and autoscaler.spec.target.api_version.startswith("apps/"):
-                return "the target has no pods"
-            is_above_target = details.pods_ready is not None and details.ratio > 1
-            if is_above_target and result.replicas < (decision.replicas or 0):
-                return "a metric is above its target and too few pods are ready"
+
+    current = decision.replicas or 0
+    # A custom resource may never have pods or report status.replicas.
+    expects_pods = current != 0 and autoscaler.spec.target.api_version.startswith("apps/")
+    results = decision.evaluation.results if decision.evaluation else ()
+    for result in results:
+        if not isinstance(result, Proposal) or not isinstance(result.details, SingleValueDetails):
+            continue
+        if expects_pods and result.details.replicas == 0:
+            return "the target has no pods"
+        is_above_target = result.details.pods_ready is not None and result.details.ratio > 1
+        if is_above_target and result.replicas < current:
+            return "a metric is above its target and too few pods are ready"
     return None

@@ -16,23 +16,27 @@ def filter_pods(target: Reference, observation: Observation) -> tuple[Observatio
     """Remove foreign and finished pods and their samples. Pods of unknown ownership stay and are reported."""
     if not observation.pods:
         return observation, None
+
     running = [pod for pod in observation.pods if pod.phase not in FINISHED_PHASES]
     owned = _check_ownership(target, observation)
     kept = tuple(pod for pod in running if owned[pod.name] is not False)
-    is_established = all(owned[pod.name] for pod in kept)
+
     notes = []
     if foreign := len(running) - len(kept):
         notes.append(f"ignoring {foreign} pod(s) that {target.kind} {target.name} does not own")
     if finished := len(observation.pods) - len(running):
         notes.append(f"ignoring {finished} finished pod(s)")
+    is_established = all(owned[pod.name] for pod in kept)
     if not is_established:
         notes.append("using the selector for pods whose ownership cannot be established")
     elif len(observation.overlapping) > 1 and observation.extensions.has_exclusive_target:
         notes.append("ignoring overlapping HPAs, which scale other targets")
         observation = replace(observation, overlapping=())
+
     names = {pod.name for pod in kept}
     readings = tuple(_filter_samples(reading, names) for reading in observation.readings)
-    return replace(observation, pods=kept, readings=readings), Effect("owned-pods", "; ".join(notes)) if notes else None
+    effect = Effect("owned-pods", "; ".join(notes)) if notes else None
+    return replace(observation, pods=kept, readings=readings), effect
 
 
 def _check_ownership(target: Reference, observation: Observation) -> dict[str, bool | None]:

@@ -15,7 +15,7 @@ from controller.algorithm.extensions import (
     recent_load,
     schedule,
 )
-from controller.algorithm.history import History
+from controller.algorithm.history import ExtensionState, History
 from controller.algorithm.result import Decision, Effect, Path
 from controller.api.conditions import (
     ANNOTATIONS_VALID,
@@ -53,49 +53,63 @@ def decide_with_extensions(
 
     `decide` applies the rollout safeguard itself, because the correction must precede stabilization.
     """
-    extensions = autoscaler.spec.extensions
-    safeguards = autoscaler.safeguards
     counted = observation
     ownership = None
-    if "owned-pods" in safeguards:
+    if "owned-pods" in autoscaler.safeguards:
         counted, ownership = owned_pods.filter_pods(autoscaler.spec.target, observation)
+
     guarded = autoscaler
     summation = None
-    if "outage" in safeguards:
+    if "outage" in autoscaler.safeguards:
         guarded, summation = outage.sum_negative_values(autoscaler, observation.readings)
+
     decision = decide(guarded, counted, history, now)
     builtin = decision
-    # The controls do not affect `decide`, so avoid deciding twice for them.
-    if safeguards or autoscaler.is_legacy or history.extensions.builtin_recommendations is not None:
+    if _may_differ_from_builtin(autoscaler, history):
         builtin = decide(autoscaler.without_extensions(), observation, history.without_extensions(), now)
-    has_diverged = builtin.history.recommendations != decision.history.recommendations
-    updated = decision.history.with_extensions(
-        failing_since_ns=fallback.track_failure(autoscaler, decision, observation.status, now)
-        if extensions.fallback
-        else None,
-        held=outage.hold_recommendations(autoscaler, decision, counted.pods, history, now)
-        if "outage" in safeguards
-        else (),
-        synced_ns=now.monotonic_ns if "outage" in safeguards else None,
-        rollout=decision.history.extensions.rollout if "rollout" in safeguards else {},
-        recent_load=recent_load.track(autoscaler, counted, decision, now.monotonic_ns) if extensions.predictive else (),
-        builtin_recommendations=builtin.history.recommendations
-        if has_diverged and autoscaler != autoscaler.without_extensions()
-        else None,
-    )
-    decision = replace(decision, history=updated)
+    state = _track_state(autoscaler, counted, decision, builtin, history, now)
+    decision = replace(decision, history=replace(decision.history, extensions=state))
 
     effects = [ownership, summation, *decision.effects]
     # A floor must not start a target that a user stopped, or compete with another HPA for the same pods.
     if decision.path not in (Path.SCALE_UNREADABLE, Path.PAUSED, Path.SELECTOR_REFUSED):
         effects += _get_floors(autoscaler, counted, decision, now)
-    effects.append(pause.get_effect(extensions.pause, decision.replicas or 0, now))
+    effects.append(pause.get_effect(autoscaler.spec.extensions.pause, decision.replicas or 0, now))
     active = tuple(effect for effect in effects if effect is not None)
+
     timers = delay.track_delays(autoscaler, decision, active, counted.pods, now)
-    decision = replace(decision, history=updated.with_extensions(delayed_since_ns=timers))
+    decision = replace(decision, history=decision.history.with_extensions(delayed_since_ns=timers))
     if active:
         decision = _apply_bounds(autoscaler, replace(decision, effects=active, builtin_desired=builtin.desired))
     return _report(autoscaler, decision, observation.status, now)
+
+
+def _may_differ_from_builtin(autoscaler: Autoscaler, history: History) -> bool:
+    """Return whether `decide` can give another result without the extensions. The controls do not affect it."""
+    has_diverged = history.extensions.builtin_recommendations is not None
+    return bool(autoscaler.safeguards) or autoscaler.is_legacy or has_diverged
+
+
+def _track_state(
+    autoscaler: Autoscaler, observation: Observation, decision: Decision, builtin: Decision, before: History, now: Now
+) -> ExtensionState:
+    """Return the state after this sync, with the delay timers not yet updated. A disabled extension keeps nothing."""
+    extensions = autoscaler.spec.extensions
+    state = ExtensionState(delayed_since_ns=decision.history.extensions.delayed_since_ns)
+    if extensions.fallback:
+        state = replace(state, failing_since_ns=fallback.track_failure(autoscaler, decision, observation.status, now))
+    if "outage" in autoscaler.safeguards:
+        held = outage.hold_recommendations(autoscaler, decision, observation.pods, before, now)
+        state = replace(state, held=held, synced_ns=now.monotonic_ns)
+    if "rollout" in autoscaler.safeguards:
+        state = replace(state, rollout=decision.history.extensions.rollout)
+    if extensions.predictive:
+        state = replace(state, recent_load=recent_load.track(autoscaler, observation, decision, now.monotonic_ns))
+
+    has_diverged = builtin.history.recommendations != decision.history.recommendations
+    if has_diverged and autoscaler != autoscaler.without_extensions():
+        state = replace(state, builtin_recommendations=builtin.history.recommendations)
+    return state
 
 
 def _get_floors(
@@ -116,6 +130,7 @@ def _apply_bounds(autoscaler: Autoscaler, decision: Decision) -> Decision:
     """Apply the effects in order, within minReplicas and maxReplicas. Like those, they bypass `spec.behavior`."""
     if decision.replicas is None:
         return decision
+
     original = decision.replicas if decision.desired is None else decision.desired
     desired = original
     reason = decision.rescale_reason
@@ -132,13 +147,15 @@ def _apply_bounds(autoscaler: Autoscaler, decision: Decision) -> Decision:
 def _report(autoscaler: Autoscaler, decision: Decision, status: Status, now: Now) -> Decision:
     """Update the extensions' status conditions. Emit an event for an invalid annotation not yet in the status."""
     active = ConditionUpdate(EXTENSION_ACTIVE, None)
-    valid = ConditionUpdate(ANNOTATIONS_VALID, None)
     if effects := decision.effects:
         reason = ",".join(dict.fromkeys(effect.name.title().replace("-", "") for effect in effects))
         active = ConditionUpdate(EXTENSION_ACTIVE, "True", reason, "; ".join(effect.message for effect in effects))
+
+    valid = ConditionUpdate(ANNOTATIONS_VALID, None)
     problems = [f"ignoring {key}: {problem}" for key, problem in autoscaler.spec.extensions.problems[:_PROBLEMS_MAX]]
     if problems:
         valid = ConditionUpdate(ANNOTATIONS_VALID, "False", "InvalidAnnotation", "; ".join(problems))
+
     reported = status.condition(ANNOTATIONS_VALID)
     events = [Event("Warning", valid.reason, text) for text in problems if not reported or text not in reported.message]
     return replace(

@@ -18,18 +18,20 @@ def get_effect(
     """
     if mode is None:
         return None
+
     floor = max(map(get_floor, recent), default=0)
-    reason = "for the level and variation of the recent load"
     if mode != "observe":
         floor = min(floor, replicas)
+    note = f" (no daily floor: {forecast.detail})" if forecast is not None and forecast.replicas is None else ""
+
     if forecast is not None and forecast.replicas is not None and forecast.replicas >= floor:
         floor = forecast.replicas
         reason = f"for the load that recurs daily (back-test: {forecast.detail})"
+    elif floor:
+        reason = f"for the level and variation of the recent load{note}"
     else:
-        daily = f" (no daily floor: {forecast.detail})" if forecast is not None and forecast.replicas is None else ""
-        if not floor:
-            return Effect("predictive-inactive", f"the recent load needs no predictive floor{daily}")
-        reason += daily
+        return Effect("predictive-inactive", f"the recent load needs no predictive floor{note}")
+
     if mode == "observe":
         return Effect("predictive-observe", f"the predictive floor would be {floor}, {reason}", observed_floor=floor)
     return Effect("predictive", f"the predictive floor is {floor}, {reason}", floor=floor)

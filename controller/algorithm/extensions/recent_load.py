@@ -28,7 +28,9 @@ _LAG_NS: Final = 90 * NANOSECONDS
 _GAP_MAX_NS: Final = 5 * _MINUTE_NS
 """The most weight that one measurement gets, however long the metric has failed before it."""
 
-_WARM_UP_MIN_NS: Final = 2 * _MINUTE_NS
+WARM_UP_MIN_NS: Final = 2 * _MINUTE_NS
+"""The time after readiness in which a pod's usage is not load, unless the `warm-up` annotation is longer."""
+
 _FRACTION: Final = 0.8
 """The floor covers this much of the level plus twice the variation. The headroom above the target covers the rest."""
 
@@ -43,27 +45,43 @@ _IDLE_NOISE: Final = 1.4
 def track(autoscaler: Autoscaler, observation: Observation, decision: Decision, now_ns: int) -> tuple[RecentLoad, ...]:
     """Add a sync's measurements to the state in the decision's history. A metric that was edited starts again."""
     known = decision.history.extensions.recent_load
-    states = []
-    load_max = autoscaler.spec.replicas_max
     results = decision.evaluation.results if decision.evaluation else ()
+    states = []
     for index, metric in enumerate(autoscaler.metrics):
-        state = next((item for item in known if item.metric == metric), None) or RecentLoad(metric)
-        if state.minutes and now_ns - state.minutes[0].at_ns >= WINDOW_NS:
-            state = replace(state, minutes=tuple(item for item in state.minutes if now_ns - item.at_ns < WINDOW_NS))
+        state = next((item for item in known if item.metric == metric), RecentLoad(metric))
+        state = _drop_old_minutes(state, now_ns)
+
         result = results[index] if index < len(results) else None
-        if isinstance(result, Proposal) and isinstance(details := result.details, SingleValueDetails):
-            # With a Value target, the metric is no total. A negative sum is misread as the largest value.
-            if details.replicas is not None and details.target_milli > 0 and not details.misread_milli:
-                state = add_measurement(state, min(details.usage_milli / details.target_milli, load_max), 0, now_ns)
-        elif isinstance(result, Proposal):
-            warm_up_ns = max(autoscaler.spec.extensions.warm_up_ns, _WARM_UP_MIN_NS)
-            readings = observation.readings[index : index + 1]
-            pods = sample_pods(metric, readings, observation.pods, autoscaler.settings, warm_up_ns)
-            if ratios := _list_load_ratios(pods, decision.replicas or 0):
-                state = add_measurement(state, min(sum(ratios), load_max), len(ratios), now_ns)
+        if isinstance(result, Proposal) and (measured := _measure(autoscaler, observation, decision, index, result)):
+            load, pods = measured
+            state = add_measurement(state, min(load, autoscaler.spec.replicas_max), pods, now_ns)
         if state.minutes:
             states.append(state)
     return tuple(states)
+
+
+def _drop_old_minutes(state: RecentLoad, now_ns: int) -> RecentLoad:
+    if not state.minutes or now_ns - state.minutes[0].at_ns < WINDOW_NS:
+        return state
+    return replace(state, minutes=tuple(item for item in state.minutes if now_ns - item.at_ns < WINDOW_NS))
+
+
+def _measure(
+    autoscaler: Autoscaler, observation: Observation, decision: Decision, index: int, proposal: Proposal
+) -> tuple[float, int] | None:
+    """Return the load on the metric at `index` and the number of pods that reported it, or None if it is unknown."""
+    details = proposal.details
+    if isinstance(details, SingleValueDetails):
+        is_total = details.replicas is not None  # With a Value target, the metric is no total.
+        if not is_total or details.target_milli <= 0 or details.misread_milli:
+            return None
+        return details.usage_milli / details.target_milli, 0
+
+    warm_up_ns = max(autoscaler.spec.extensions.warm_up_ns, WARM_UP_MIN_NS)
+    readings = observation.readings[index : index + 1]
+    pods = sample_pods(autoscaler.metrics[index], readings, observation.pods, autoscaler.settings, warm_up_ns)
+    ratios = _list_load_ratios(pods, decision.replicas or 0)
+    return (sum(ratios), len(ratios)) if ratios else None
 
 
 def _list_load_ratios(pods: list[SampledPod], replicas: int) -> list[float]:
@@ -71,6 +89,7 @@ def _list_load_ratios(pods: list[SampledPod], replicas: int) -> list[float]:
     warm = [entry.ratio for entry in pods if not entry.is_starting and not entry.pod.deleted]
     if not warm:
         return []
+
     # A starting pod carries at most the load of a warm pod. Until it has been ready for a whole window, the warm
     # pods' samples still include its share, even for memory.
     usual = fmean(warm)
@@ -85,26 +104,32 @@ def _list_load_ratios(pods: list[SampledPod], replicas: int) -> list[float]:
 def add_measurement(state: RecentLoad, load: float, pods: int, now_ns: int) -> RecentLoad:
     """Update the averages and the current minute. `pods` reported the load, and is 0 if no pods did."""
     load = max(load, 0.0)
-    minutes = state.minutes
-    elapsed_ns = min(max(now_ns - state.measured_ns, 1), _GAP_MAX_NS) if minutes else 1
+    elapsed_ns = min(max(now_ns - state.measured_ns, 1), _GAP_MAX_NS) if state.minutes else 1
+
     # Within the first hour, the averages are plain means, so that they do not have to grow from zero.
     weight_ns = min(state.weight_ns + elapsed_ns, _TIME_CONSTANT_NS)
-    earlier = next((item.first for item in reversed(minutes) if now_ns - item.at_ns >= _LAG_NS), load)
+    earlier = next((item.first for item in reversed(state.minutes) if now_ns - item.at_ns >= _LAG_NS), load)
     level = state.level + (load - state.level) * elapsed_ns / weight_ns
     variation = state.variation + (abs(load - earlier) - state.variation) * elapsed_ns / weight_ns
+
     needed = _FRACTION * (level + 2 * variation)
     replicas = state.replicas
     if not needed <= replicas <= needed * _HYSTERESIS + 1:
         replicas = ceil_to_int32(needed)
-    minute = LoadMinute(now_ns, load, load, pods, load / (pods or 1))
-    if minutes and now_ns - minutes[-1].at_ns < _MINUTE_NS:
-        last = minutes[-1]
-        minutes = minutes[:-1]
-        peak = minute if load > last.highest else last
-        minute = LoadMinute(
-            last.at_ns, last.first, peak.highest, peak.pods, min(last.lowest_ratio, minute.lowest_ratio)
-        )
-    return RecentLoad(state.metric, level, variation, now_ns, weight_ns, replicas, (*minutes, minute))
+
+    minutes = _add_to_minutes(state.minutes, LoadMinute(now_ns, load, load, pods, load / (pods or 1)))
+    return RecentLoad(state.metric, level, variation, now_ns, weight_ns, replicas, minutes)
+
+
+def _add_to_minutes(minutes: tuple[LoadMinute, ...], measured: LoadMinute) -> tuple[LoadMinute, ...]:
+    """Merge a single measurement into the last minute, or start a new minute with it."""
+    if not minutes or measured.at_ns - minutes[-1].at_ns >= _MINUTE_NS:
+        return (*minutes, measured)
+
+    last = minutes[-1]
+    peak = measured if measured.highest > last.highest else last
+    lowest_ratio = min(last.lowest_ratio, measured.lowest_ratio)
+    return (*minutes[:-1], LoadMinute(last.at_ns, last.first, peak.highest, peak.pods, lowest_ratio))
 
 
 def get_floor(state: RecentLoad) -> int:

@@ -37,36 +37,38 @@ def correct_evaluation(
     The results of the individual metrics, and therefore `status.currentMetrics`, stay as upstream calculates them.
     """
     current = context.scale.replicas
-    proposals = []
     if current <= 0:
         return decision, evaluation
-    states = dict(decision.history.extensions.rollout)
+
     warm_up_ns = autoscaler.spec.extensions.warm_up_ns
+    states = dict(decision.history.extensions.rollout)
+    proposals = []
     unproven = 0  # The highest proposal of a metric for which no warm pod shows the load.
     for index, (metric, result) in enumerate(zip(autoscaler.metrics, evaluation.results, strict=True)):
-        corrected: int | None
         details = result.details if isinstance(result, Proposal) else None
+        corrected: int | None
         if isinstance(details, SingleValueDetails):
             corrected = _correct_single_value(details, context)
+            is_proven = True
         else:
             # Spikes are tracked for a failed metric too. CPU fails while all pods are starting.
             pods = startup.sample_pods(metric, readings[index : index + 1], context.pods, context.settings, warm_up_ns)
             resource = metric.name if isinstance(metric, ResourceMetric | ContainerResourceMetric) else ""
             counted = details.usage.counted if details else 0
-            corrected, states[index] = _correct_per_pod(
-                pods, resource, counted, states.get(index, RolloutState()), context
-            )
-            has_warm_pod = any(not entry.pod.deleted and entry.pod.name in states[index].warm for entry in pods)
-            if isinstance(result, Proposal) and not has_warm_pod:
-                unproven = max(unproven, result.replicas)
+            corrected, state = _correct_per_pod(pods, resource, counted, states.get(index, RolloutState()), context)
+            states[index] = state
+            is_proven = any(not entry.pod.deleted and entry.pod.name in state.warm for entry in pods)
+
         if isinstance(result, Proposal):
-            # The median is the correction, limited to the range from the current count to upstream's proposal.
-            replicas = result.replicas if corrected is None else sorted((current, corrected, result.replicas))[1]
-            proposals.append((replicas, result.name))
+            proposals.append((_confirm(result.replicas, corrected, current), result.name))
+            if not is_proven:
+                unproven = max(unproven, result.replicas)
     decision = replace(decision, history=decision.history.with_extensions(rollout=states))
+
     replicas, name = max(proposals, key=lambda proposal: proposal[0], default=(0, ""))
     if evaluation.replicas is None or evaluation.replicas == replicas:
         return decision, evaluation
+
     message = f"recommending {replicas} instead of {evaluation.replicas} replicas, to discount {_name_causes(context)}"
     effect = Effect("rollout", message, delays="up" if replicas < evaluation.replicas else "down")
     if unproven > replicas:
@@ -79,13 +81,22 @@ def correct_evaluation(
     )
 
 
+def _confirm(proposed: int, corrected: int | None, current: int) -> int:
+    """Limit the corrected count to the range from the current count to upstream's proposal."""
+    if corrected is None:
+        return proposed
+    low, high = sorted((current, proposed))
+    return min(max(corrected, low), high)
+
+
 def _correct_single_value(details: SingleValueDetails, context: MetricContext) -> int:
     """Calculate an Object or External metric from `spec.replicas` instead of the number of pods."""
     current = context.scale.replicas
     if details.replicas is None:
         return _scale_by(details.ratio, context)
     settled = replace(context, scale=replace(context.scale, status_replicas=current))
-    return get_per_pod_metric_replicas(details.usage_milli, details.target_milli, settled)[0]
+    replicas, _ = get_per_pod_metric_replicas(details.usage_milli, details.target_milli, settled)
+    return replicas
 
 
 def _correct_per_pod(
@@ -95,37 +106,66 @@ def _correct_per_pod(
 
     `resource` is empty for a Pods metric. `counted` is the number of samples that upstream used.
     """
-    current = context.scale.replicas
-    threshold = 1 + context.tolerance.up
-    live = _get_live_pods(context.pods)
-    terminating = [entry.ratio for entry in pods if entry.pod.deleted and entry.pod.name in state.warm]
+    terminating = [entry for entry in pods if entry.pod.deleted and entry.pod.name in state.warm]
     pods = [entry for entry in pods if not entry.pod.deleted]
     if not pods:
         return None, state
-    # A warm pod stays warm, also while it has no sample. If it becomes ready a second time, it is probably overloaded.
-    known = {pod.name: pod.started_ns for pod in context.pods if (pod.name, pod.started_ns) in state.warm.items()}
-    pods = [replace(entry, is_starting=False) if entry.pod.name in known else entry for entry in pods]
-    warm = [entry for entry in pods if not entry.is_starting]
-    state = replace(state, warm=known | {entry.pod.name: entry.pod.started_ns for entry in warm})
-    if len(warm) == len(live) == current:
-        ratio = fmean(entry.ratio for entry in warm)
-        # For an AverageValue target, upstream also counts the last samples of pods that no longer exist.
-        return _scale_by(ratio, context) if counted > current else None, RolloutState(current, ratio, warm=state.warm)
+    pods, state = _track_warm_pods(pods, state, context)
 
-    normal = fmean([entry.ratio for entry in warm] or terminating or [0]) * threshold
-    spikes = startup.track_spikes(pods, state.spikes, normal)
-    # Unlike CPU, memory is in use without traffic, so only memory above the target is a spike.
-    state = replace(state, spikes={name: spike for name, spike in spikes.items() if resource != "memory" or spike > 1})
+    current = context.scale.replicas
+    live = _get_live_pods(context.pods)
+    warm = [entry for entry in pods if not entry.is_starting]
+    is_settled = len(warm) == len(live) == current
+    if is_settled:
+        ratio = _get_mean_ratio(warm)
+        # For an AverageValue target, upstream also counts the last samples of pods that no longer exist.
+        corrected = _scale_by(ratio, context) if counted > current else None
+        return corrected, RolloutState(current, ratio, warm=state.warm)
+
+    threshold = 1 + context.tolerance.up
+    spikes = startup.track_spikes(pods, state.spikes, _get_mean_ratio(warm or terminating) * threshold)
+    if resource == "memory":
+        # Unlike CPU, memory is in use without traffic, so only memory above the target is a spike.
+        spikes = {name: spike for name, spike in spikes.items() if spike > 1}
+    state = replace(state, spikes=spikes)
+
     serving = {pod.name for pod in live if is_ready(pod)} | {entry.pod.name for entry in warm}
     starting = [entry for entry in pods if entry.is_starting and entry.pod.name in serving]
-    if not warm:
-        # Workers can report a custom metric, such as their backlog, without ever being ready.
-        if not resource and not serving and not state.replicas and fmean(entry.ratio for entry in pods) > threshold:
-            return None, state
-        loads = [startup.get_proven_load(entry, state.spikes) for entry in starting]
-        return max(current, _scale_by(sum(sorted(loads)[-current:]) / current, context)), state
+    if warm:
+        return _estimate_from_warm_pods(warm, starting, len(serving), resource, state, context), state
 
-    ratio = fmean(entry.ratio for entry in warm)
+    # Workers can report a custom metric, such as their backlog, without ever being ready.
+    is_never_ready_worker = not resource and not serving and not state.replicas
+    if is_never_ready_worker and _get_mean_ratio(pods) > threshold:
+        return None, state
+    loads = [startup.get_proven_load(entry, spikes) for entry in starting]
+    return max(current, _scale_by(_get_mean_of_busiest(loads, current), context)), state
+
+
+def _track_warm_pods(
+    pods: list[SampledPod], state: RolloutState, context: MetricContext
+) -> tuple[list[SampledPod], RolloutState]:
+    """Mark the pods that have been warm before as warm, and remember all warm pods.
+
+    A warm pod stays warm, also while it has no sample. If it becomes ready a second time, it is probably overloaded.
+    """
+    known = {pod.name: pod.started_ns for pod in context.pods if (pod.name, pod.started_ns) in state.warm.items()}
+    pods = [replace(entry, is_starting=False) if entry.pod.name in known else entry for entry in pods]
+    sampled = {entry.pod.name: entry.pod.started_ns for entry in pods if not entry.is_starting}
+    return pods, replace(state, warm=known | sampled)
+
+
+def _estimate_from_warm_pods(
+    warm: list[SampledPod],
+    starting: list[SampledPod],
+    serving_count: int,
+    resource: str,
+    state: RolloutState,
+    context: MetricContext,
+) -> int:
+    """Return the replicas that the load will need after the rollout. `warm` must not be empty."""
+    current = context.scale.replicas
+    ratio = _get_mean_ratio(warm)
     loads = [entry.ratio for entry in warm]
     for entry in starting:
         # A starting pod carries at most the load of a warm pod, and only since it became ready.
@@ -134,14 +174,25 @@ def _correct_per_pod(
 
     # When the surge pods go, their requests move to the other pods but their memory does not. The ratio after the
     # rollout therefore lies between two bounds. The lower one takes the busiest pods, because a canary may be idle.
-    lowest = sum(sorted(loads)[-current:]) / current
-    highest = ratio * max(len(serving), current) / current
-    if lowest > threshold:
-        return _scale_by(lowest, context), state
+    lowest = _get_mean_of_busiest(loads, current)
+    highest = ratio * max(serving_count, current) / current
+    if lowest > 1 + context.tolerance.up:
+        return _scale_by(lowest, context)
+
+    has_load_grown = state.replicas == current and lowest > state.ratio * _GROWTH_FACTOR
     grown = _scale_by(ratio if resource == "memory" else highest, context)
-    if state.replicas == current and lowest > state.ratio * _GROWTH_FACTOR and grown > current:
-        return grown, state
-    return min(current, _scale_by(highest, context)), state
+    if has_load_grown and grown > current:
+        return grown
+    return min(current, _scale_by(highest, context))
+
+
+def _get_mean_ratio(pods: list[SampledPod]) -> float:
+    return fmean(entry.ratio for entry in pods) if pods else 0.0
+
+
+def _get_mean_of_busiest(loads: list[float], count: int) -> float:
+    """Return the mean of the `count` highest loads. Absent loads count as 0."""
+    return sum(sorted(loads)[-count:]) / count
 
 
 def _scale_by(ratio: float, context: MetricContext) -> int:

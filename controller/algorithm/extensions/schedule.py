@@ -11,7 +11,7 @@ def get_effect(schedule: tuple[Window, ...], now: Now) -> Effect | None:
     now_s = now.wall_ns // NANOSECONDS
     for window in sorted(schedule, key=lambda window: -window.min_replicas):
         zone = load_time_zone(window.time_zone)
-        (start, end) = window.crons
+        start, end = window.crons
         if start.find_last_match(zone, now_s) > end.find_last_match(zone, now_s):
             message = f"the minimum is {window.min_replicas} from {window.start!r} to {window.end!r} ({zone})"
             return Effect("schedule", message, floor=window.min_replicas)

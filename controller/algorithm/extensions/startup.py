@@ -73,10 +73,10 @@ def track_spikes(pods: list[SampledPod], previous: Mapping[str, float], normal_r
         # StatefulSets reuse names, so a sample can belong to the pod's predecessor.
         if entry.is_starting and entry.sample.timestamp_ns >= (entry.pod.started_ns or 0):
             spike = previous.get(entry.pod.name, 0)
-            ready = entry.ready_fraction
-            if ready < _HALF:
+            is_normal = entry.ready_fraction == 1 and entry.ratio <= normal_ratio
+            if entry.ready_fraction < _HALF:
                 spike = max(spike, entry.ratio)
-            elif entry.ratio < spike * _HALF or (ready == 1 and entry.ratio <= normal_ratio):
+            elif entry.ratio < spike * _HALF or is_normal:
                 spike = 0
             spikes[entry.pod.name] = spike
     return spikes
@@ -91,18 +91,19 @@ def sample_pods(
     metric: MetricSpec, readings: tuple[Reading, ...], selected: tuple[Pod, ...], settings: Settings, warm_up_ns: int
 ) -> list[SampledPod]:
     """Return the unfinished pods that have a sample and a positive target."""
-    pods = [pod for pod in selected if pod.phase not in FINISHED_PHASES]
     match metric, readings:
-        case PodsMetric(target=target), [PodsReading(samples=samples)]:
-            resource = container = ""
-        case ResourceMetric(name=resource, target=target) | ContainerResourceMetric(name=resource, target=target), [
-            ResourceReading(items=items)
-        ]:
+        case PodsMetric(), [PodsReading(samples=samples)]:
+            resource = ""
+            container = ""
+        case ResourceMetric() | ContainerResourceMetric(), [ResourceReading(items=items)]:
+            resource = metric.name
             container = metric.container if isinstance(metric, ContainerResourceMetric) else ""
             samples = get_pod_metrics(items, resource, container)
         case _:
             return []
-    targets_milli = _get_targets_milli(pods, target, resource, container, settings)
+
+    pods = [pod for pod in selected if pod.phase not in FINISHED_PHASES]
+    targets_milli = _get_targets_milli(pods, metric.target, resource, container, settings)
     return [
         SampledPod(
             pod,

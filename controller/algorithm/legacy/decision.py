@@ -42,11 +42,12 @@ def decide(
 
     This is the part before the scale write of `reconcileAutoscaler` in Kubernetes 1.5.
     """
-    targets = autoscaler.spec.extensions.custom_targets
     decision = replace(decision, status_replicas=scale.status_replicas)
+    targets = autoscaler.spec.extensions.custom_targets
     if is_first and targets is None and autoscaler.metrics == DEFAULT_METRICS:
         event = Event("Normal", "DefaultPolicy", "the target is 80% CPU utilization, which is the default")
         decision = replace(decision, events=(event,))
+
     if decision.path is not Path.UNDECIDED:
         return _decide_without_metrics(decision, autoscaler)
     if decision.selector_problem is not None:
@@ -64,6 +65,7 @@ def build_status(previous: Status, decision: Decision, write: Write | None, now:
     current = decision.status_replicas
     if current is None or isinstance(write, WriteFailed):
         return previous
+
     kept = tuple(condition for condition in decision.conditions if condition.type in conditions.EXTENSION_TYPES)
     status = replace(previous, replicas_current=current, conditions=kept, observed_generation=None)
     if decision.desired is None:
@@ -89,6 +91,7 @@ def _decide_without_metrics(decision: Decision, autoscaler: Autoscaler) -> Decis
     else:
         desired = 1
         reason = "Current number of replicas must be greater than 0"
+
     metrics = tuple(_CPU_NOT_EVALUATED if is_cpu(metric) else MetricStatus() for metric in autoscaler.metrics)
     return replace(decision, desired=desired, rescale_reason=reason, metrics=metrics)
 
@@ -106,6 +109,7 @@ def _decide_from_metrics(
         compute_replicas_for_metric(metric, readings.get(index), context) for index, metric in enumerate(metrics)
     )
     decision = replace(decision, events=(*decision.events, *_report_proposals(metrics, results, current)))
+
     proposals = []
     for metric, result in zip(metrics, results, strict=True):
         if isinstance(result, MetricFailure):
@@ -119,13 +123,15 @@ def _decide_from_metrics(
     limit = _apply_bounds(autoscaler, proposed, current)
     sampled_ns = _get_timestamp(readings[index], now) if proposed else now.wall_ns
     window = _find_forbidden_window(limit.limited - current, observation.status.last_scale_ns, sampled_ns)
+    keeps_replicas = window is not None or limit.limited == current
+
     reason = f"{best.name} above target" if proposed > current else "All metrics below target"
     # The recommendations are only for the outage safeguard, and for a later switch to the standard algorithm.
     _, _, history = normalize_desired_replicas(proposed, current, autoscaler, decision.history, now.monotonic_ns)
     return replace(
         decision,
         path=Path.METRICS,
-        desired=scale.replicas if window or limit.limited == current else limit.limited,
+        desired=scale.replicas if keeps_replicas else limit.limited,
         history=history,
         metrics=tuple(proposal.status for proposal in proposals),
         rescale_reason="" if proposed == current else reason,
@@ -159,7 +165,9 @@ def _find_forbidden_window(change: int, last_scale_ns: int | None, sampled_ns: i
 def _get_timestamp(reading: Reading, now: Now) -> int:
     """Return the time of the first resource sample or the oldest custom sample, or now if no time is known."""
     times_ns, _ = known_sample_times(reading)
-    return min(times_ns[:1] if isinstance(reading, ResourceReading) else times_ns, default=now.wall_ns)
+    if isinstance(reading, ResourceReading):
+        times_ns = times_ns[:1]
+    return min(times_ns, default=now.wall_ns)
 
 
 def _report_proposals(

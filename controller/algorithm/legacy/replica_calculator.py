@@ -63,6 +63,7 @@ def _get_resource_replicas(target_percent: int, reading: Reading | None, context
     requests = calculate_requests(pods, "cpu", "", Gates(pod_level_resources=False))
     get_usage = partial(get_resource_utilization_ratio, requests_milli=requests, target_percent=target_percent)
     replicas, details = _calc_replicas(get_pod_metrics(reading.items, "cpu", ""), context, get_usage, requests)
+
     average = from_milli(details.usage.average_milli)
     percent = details.usage.utilization
     status = MetricStatus("Resource", "cpu", average_value=average, average_utilization=percent)
@@ -79,7 +80,8 @@ def _get_metric_replicas(
         total_milli = sum(values_milli.values())
         count = len(values_milli)
         mean = total_milli / 1000 / count  # 1.5 divides whole units, and the rounding can change the replica count.
-        return Usage(total_milli, count, saturate(round(round(mean, 3) * 1000)), ieee_divide(mean, target_milli / 1000))
+        average_milli = saturate(round(round(mean, 3) * 1000))
+        return Usage(total_milli, count, average_milli, ieee_divide(mean, target_milli / 1000))
 
     fallbacks = {pod.name: target_milli for pod in context.pods}
     replicas, details = _calc_replicas(reading.samples, context, get_usage, fallbacks)
@@ -100,10 +102,12 @@ def _calc_replicas(
         error = MetricError("did not receive metrics for any ready pods" if context.pods else NO_PODS)
         error.grouping = grouping
         raise error
+
     current = context.scale.status_replicas
     usage = get_usage(values)
     tolerance = context.settings.tolerance
-    if not grouping.missing and not (grouping.unready and usage.ratio > 1.0):
+    scale_up_with_unready = grouping.unready and usage.ratio > 1.0
+    if not grouping.missing and not scale_up_with_unready:
         if abs(1.0 - usage.ratio) <= tolerance:
             return current, PerPodDetails(grouping, usage, Rule.WITHIN_TOLERANCE)
         return ceil_to_int32(usage.ratio * grouping.ready), PerPodDetails(grouping, usage, Rule.RATIO_TIMES_READY)
@@ -112,8 +116,11 @@ def _calc_replicas(
         filled = {name: fallbacks_milli[name] for name in grouping.missing}
     elif usage.ratio > 1.0:
         filled = dict.fromkeys((*grouping.missing, *grouping.unready), 0)
-    else:  # Exactly on target, only custom metrics count missing pods as idle.
-        filled = dict.fromkeys(grouping.missing, 0) if usage.utilization is None else {}
+    elif usage.utilization is None:  # Exactly on target, only custom metrics count missing pods as idle.
+        filled = dict.fromkeys(grouping.missing, 0)
+    else:
+        filled = {}
+
     values |= filled
     adjusted = get_usage(values)
     replicas = ceil_to_int32(adjusted.ratio * len(values))

@@ -18,6 +18,7 @@ from controller.api.spec import Gates, MetricSpec, Settings, Tolerance, has_valu
 from controller.util.timestamps import Now
 
 REPLICAS_MAX: Final = 2**31 - 1
+_INT32_MIN: Final = -(2**31)
 NO_PODS: Final = "no pods returned by selector of the scale target"
 
 
@@ -91,14 +92,17 @@ def _calc_per_pod_replicas(
     adjusted = get_usage(samples)
     replicas = ceil_to_int32(adjusted.ratio * len(samples))
     rule = Rule.FILLED_RATIO_TIMES_SAMPLES
+
     # Assumed values may dampen a change but must never reverse it.
+    has_flipped = usage.ratio < 1.0 < adjusted.ratio or usage.ratio > 1.0 > adjusted.ratio
+    is_against_ratio = (adjusted.ratio < 1.0 and replicas > current) or (adjusted.ratio > 1.0 and replicas < current)
     if context.tolerance.is_within(adjusted.ratio):
         replicas = current
         rule = Rule.FILLED_WITHIN_TOLERANCE
-    elif usage.ratio < 1.0 < adjusted.ratio or usage.ratio > 1.0 > adjusted.ratio:
+    elif has_flipped:
         replicas = current
         rule = Rule.FILLED_FLIPPED
-    elif (adjusted.ratio < 1.0 and replicas > current) or (adjusted.ratio > 1.0 and replicas < current):
+    elif is_against_ratio:
         replicas = current
         rule = Rule.FILLED_AGAINST_DIRECTION
     return replicas, PerPodDetails(grouping, usage, rule, filled_milli, adjusted, len(samples))
@@ -108,7 +112,9 @@ def _fill_missing(grouping: Grouping, ratio: float, get_fallback_milli: Callable
     """Assume that missing pods are busy on a scale-down, and that missing and unready pods are idle on a scale-up."""
     if ratio < 1.0:
         return {name: get_fallback_milli(name) for name in grouping.missing}
-    return dict.fromkeys((*grouping.missing, *grouping.unready), 0) if ratio > 1.0 else {}
+    if ratio > 1.0:
+        return dict.fromkeys((*grouping.missing, *grouping.unready), 0)
+    return {}
 
 
 def get_usage_ratio_replica_count(
@@ -163,7 +169,9 @@ def average_per_replica(usage_milli: int, replicas: int, *, saturates: bool) -> 
     """
     if saturates and float(usage_milli) >= float(INT64_MAX):
         return INT64_MAX
-    return min(math.ceil(float(usage_milli) / float(replicas)), INT64_MAX) if replicas else 0
+    if replicas == 0:
+        return 0
+    return min(math.ceil(float(usage_milli) / float(replicas)), INT64_MAX)
 
 
 def get_resource_utilization_ratio(
@@ -181,9 +189,12 @@ def get_resource_utilization_ratio(
     requested_milli = sum(requests_milli[name] for name in names)
     if requested_milli == 0:
         raise MetricError("no metrics returned matched known pods")
-    percent = max(-REPLICAS_MAX - 1, min(truncating_divide(total_milli * 100, requested_milli), REPLICAS_MAX))
+
+    percent = truncating_divide(total_milli * 100, requested_milli)
+    percent = max(_INT32_MIN, min(percent, REPLICAS_MAX))
+    average_milli = truncating_divide(total_milli, len(names))
     ratio = ieee_divide(float(percent), float(target_percent))
-    return Usage(total_milli, len(names), truncating_divide(total_milli, len(names)), ratio, requested_milli, percent)
+    return Usage(total_milli, len(names), average_milli, ratio, requested_milli, percent)
 
 
 def get_metric_usage_ratio(values_milli: Mapping[str, int], target_milli: int) -> Usage:
@@ -222,7 +233,9 @@ def ieee_divide(dividend: float, divisor: float) -> float:
     """Divide like Go's float64: a zero divisor gives an infinity or NaN."""
     if divisor != 0:
         return dividend / divisor
-    return math.nan if dividend == 0 or math.isnan(dividend) else math.copysign(math.inf, dividend)
+    if dividend == 0 or math.isnan(dividend):
+        return math.nan
+    return math.copysign(math.inf, dividend)
 
 
 def truncating_divide(dividend: int, divisor: int) -> int:
@@ -233,4 +246,4 @@ def truncating_divide(dividend: int, divisor: int) -> int:
 
 def ceil_to_int32(count: float) -> int:
     """Round up and clamp to the int32 range. NaN becomes 0."""
-    return 0 if math.isnan(count) else math.ceil(max(-REPLICAS_MAX - 1, min(count, REPLICAS_MAX)))
+    return 0 if math.isnan(count) else math.ceil(max(_INT32_MIN, min(count, REPLICAS_MAX)))

@@ -56,17 +56,16 @@ def compute_replicas_for_metrics(
         compute_replicas_for_metric(metric, readings[index] if index < len(readings) else None, context)
         for index, metric in enumerate(metrics)
     )
+
     best = 0
     name = ""
-    error = None
-    failures: list[MetricFailure] = []
     for result in results:
-        if isinstance(result, MetricFailure):
-            failures.append(result)
-        elif best == 0 or result.replicas > best:
+        if isinstance(result, Proposal) and (best == 0 or result.replicas > best):
             best = result.replicas
             name = result.name
-    if failures:
+
+    error = None
+    if failures := [result for result in results if isinstance(result, MetricFailure)]:
         first = failures[0]
         error = f"invalid metrics ({len(failures)} invalid out of {len(metrics)}), first error is: {first.wrapped}"
         if len(failures) == len(metrics) or best < context.scale.replicas:
@@ -124,9 +123,11 @@ def _compute_status_for_resource_metric(
         prefix = f"failed to get {resource} utilization"
     else:
         raise MetricError("invalid target: set averageUtilization or averageValue")
+
     if not isinstance(reading, ResourceReading) or not reading.items:
         cause = _describe_read_error(reading, ResourceReading, "resource")
         raise MetricError(f"{prefix}: unable to get metrics for resource {resource}: {cause}")
+
     samples = get_pod_metrics(reading.items, resource, container)
     gates = context.settings.gates
     try:
@@ -136,6 +137,7 @@ def _compute_status_for_resource_metric(
     except MetricError as error:
         error.args = (f"{prefix}: {error}",)
         raise
+
     usage = details.usage
     is_binary = resource == "memory" and gates.reports_binary_memory
     average = from_milli(usage.average_milli, Format.BINARY_SI if is_binary else Format.DECIMAL_SI)
@@ -153,6 +155,7 @@ def _compute_status_for_pods_metric(metric: PodsMetric, reading: Reading | None,
         raise MetricError("invalid target: set averageValue")
     if not isinstance(reading, PodsReading) or not reading.samples:
         raise MetricError(f"unable to get metric {name}: {_describe_read_error(reading, PodsReading, 'custom')}")
+
     replicas, details = _compute_per_pod(reading.samples, target, context)
     status = MetricStatus("Pods", metric=metric.metric, average_value=from_milli(details.usage.average_milli))
     return Proposal(replicas, f"pods metric {name}", status, details)
@@ -172,6 +175,7 @@ def _compute_status_for_object_metric(
             f"unable to get metric {identifier.name} of {described.kind} {context.namespace}/{described.name}: "
             f"{_describe_read_error(reading, ObjectReading, 'custom')}"
         )
+
     is_average = target.field == "averageValue"
     gates = context.settings.gates
     name = f"{described.kind} metric {identifier.name}"
@@ -179,6 +183,7 @@ def _compute_status_for_object_metric(
         name = _format_external_name(identifier)
     if is_average and not gates.reports_described_object:
         described = Reference("", "")
+
     status = MetricStatus("Object", metric=identifier, described=described)
     return _compute_single_value(reading.value_milli, target.amount, name, status, context, is_average=is_average)
 
@@ -188,7 +193,6 @@ def _compute_status_for_external_metric(
 ) -> Proposal:
     identifier = metric.metric
     target = get_effective_target(metric)
-    is_average = target.field == "averageValue"
     if target.field is None:
         raise MetricError("invalid target: set value or averageValue")
     _validate_metric_selector(identifier)
@@ -196,8 +200,11 @@ def _compute_status_for_external_metric(
         selector = "" if identifier.selector is None else f" with selector {identifier.selector}"
         cause = _describe_read_error(reading, ExternalReading, "external")
         raise MetricError(f"unable to get external metric {identifier.name}{selector}: {cause}")
+
     overflows = arithmetic.is_mistaken_for_overflow(metric, reading, context.settings.gates)
     usage_milli = INT64_MAX if overflows else arithmetic.sum_series(reading.values_milli)
+
+    is_average = target.field == "averageValue"
     name = _format_external_name(identifier)
     status = MetricStatus("External", metric=identifier)
     proposal = _compute_single_value(usage_milli, target.amount, name, status, context, is_average=is_average)
@@ -240,6 +247,7 @@ def _compute_single_value(
     if not is_average:
         replicas, details = arithmetic.get_usage_ratio_replica_count(usage_milli, target_milli, context)
         return Proposal(replicas, name, replace(status, value=from_milli(usage_milli)), details)
+
     replicas, details = arithmetic.get_per_pod_metric_replicas(usage_milli, target_milli, context)
     saturates = status.type == "External" or context.settings.gates.saturates_object_average
     average_milli = arithmetic.average_per_replica(usage_milli, context.scale.status_replicas, saturates=saturates)

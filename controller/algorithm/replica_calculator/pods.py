@@ -62,7 +62,9 @@ def _classify_for_cpu(pod: Pod, sample: Sample, settings: Settings, now: Now) ->
         return GroupReason.NO_READY_CONDITION
     if started_ns is None:
         return GroupReason.NOT_STARTED
-    if started_ns + settings.cpu_initialization_period_ns > now.wall_ns:
+
+    is_initializing = started_ns + settings.cpu_initialization_period_ns > now.wall_ns
+    if is_initializing:
         if ready.status == "False":
             return GroupReason.INITIALIZING_UNREADY
         if sample.timestamp_ns < ready.since_ns + sample.window_ns:
@@ -88,7 +90,9 @@ def get_pod_metrics(items: Iterable[PodUsage], resource: str, container: str) ->
     """
     samples = {}
     for item in items:
-        selected = [usage for usage in item.containers if usage.name == container][:1] if container else item.containers
+        selected = item.containers
+        if container:
+            selected = tuple(usage for usage in selected if usage.name == container)[:1]
         values_milli = [usage.usage_milli[resource] for usage in selected if resource in usage.usage_milli]
         if selected and len(values_milli) == len(selected):
             samples[item.pod] = Sample(saturate(sum(values_milli)), item.timestamp_ns, item.window_ns)
@@ -111,7 +115,7 @@ def calculate_requests(pods: Iterable[Pod], resource: str, container: str, gates
         MetricError: A pod lacks the container or the request, whatever the pod's phase.
     """
     by_pod: dict[str, int] = {}
-    by_template: dict[int, int] = {}
+    by_template: dict[int, int] = {}  # The pods of one template share their `PodRequests` object.
     for pod in pods:
         template = id(pod.requests)
         if template not in by_template:
@@ -121,27 +125,46 @@ def calculate_requests(pods: Iterable[Pod], resource: str, container: str, gates
 
 
 def _calculate_pod_request(pod: Pod, resource: str, container_name: str, gates: Gates) -> int:
+    """Return the request of one container or, if `container_name` is empty, of the pod, in milli-units."""
     containers = list_containers_and_sidecars(pod.requests)
-    if container_name:
-        containers = [container for container in containers if container.name == container_name][:1]
-        if not containers and gates.requires_named_container:
-            raise MetricError(f"container {container_name} not found in Pod {pod.name}")
-    elif gates.plain_pod_level_request:
-        if gates.pod_level_resources and resource in pod.requests.pod_level_nano:
-            return nano_to_milli(pod.requests.pod_level_nano[resource])
-    elif gates.pod_level_resources and has_pod_level(pod.requests):
-        total_nano = get_effective_request_nano(pod.requests, resource)
-        if total_nano is None:
-            raise MetricError(f"missing pod-level request for {resource} in Pod {pod.name}")
-        return nano_to_milli(total_nano)
     claimed = pod.requests.claimed if gates.claimed_resources else {}
-    for container in containers:
-        if resource not in {*container.requests_nano, *claimed.get(container.name, _UNCLAIMED).limits_nano}:
-            raise MetricError(f"missing request for {resource} in container {container.name} of Pod {pod.name}")
-    total_milli = sum(nano_to_milli(container.requests_nano.get(resource, 0)) for container in containers)
     if container_name:
-        return total_milli + nano_to_milli(claimed.get(container_name, _UNCLAIMED).limits_nano.get(resource, 0))
-    return total_milli + _sum_claimed_milli(claimed, containers, resource)
+        named = [container for container in containers if container.name == container_name][:1]
+        if not named and gates.requires_named_container:
+            raise MetricError(f"container {container_name} not found in Pod {pod.name}")
+        claimed_nano = claimed.get(container_name, _UNCLAIMED).limits_nano.get(resource, 0)
+        return _sum_requests_milli(pod, named, claimed, resource) + nano_to_milli(claimed_nano)
+
+    pod_level_nano = _get_pod_level_request_nano(pod, resource, gates)
+    if pod_level_nano is not None:
+        return nano_to_milli(pod_level_nano)
+    return _sum_requests_milli(pod, containers, claimed, resource) + _sum_claimed_milli(claimed, containers, resource)
+
+
+def _get_pod_level_request_nano(pod: Pod, resource: str, gates: Gates) -> int | None:
+    """Return the request that replaces the sum over the containers, or None if there is none."""
+    if not gates.pod_level_resources:
+        return None
+    if gates.plain_pod_level_request:
+        return pod.requests.pod_level_nano.get(resource)
+    if not has_pod_level(pod.requests):
+        return None
+
+    total_nano = get_effective_request_nano(pod.requests, resource)
+    if total_nano is None:
+        raise MetricError(f"missing pod-level request for {resource} in Pod {pod.name}")
+    return total_nano
+
+
+def _sum_requests_milli(
+    pod: Pod, containers: list[Container], claimed: Mapping[str, ClaimedResources], resource: str
+) -> int:
+    """Sum the containers' requests. Raise `MetricError` if one has neither a request nor a claim for the resource."""
+    for container in containers:
+        is_claimed = resource in claimed.get(container.name, _UNCLAIMED).limits_nano
+        if resource not in container.requests_nano and not is_claimed:
+            raise MetricError(f"missing request for {resource} in container {container.name} of Pod {pod.name}")
+    return sum(nano_to_milli(container.requests_nano.get(resource, 0)) for container in containers)
 
 
 def _sum_claimed_milli(claimed: Mapping[str, ClaimedResources], containers: list[Container], resource: str) -> int:
@@ -183,7 +206,9 @@ def _aggregate_container_requests(requests: PodRequests, resource: str) -> int |
     if not any(resource in container.requests_nano for container in (*requests.containers, *requests.init_containers)):
         return None
     total_nano = sum(container.requests_nano.get(resource, 0) for container in list_containers_and_sidecars(requests))
-    sidecars_nano = peak_nano = 0
+
+    sidecars_nano = 0
+    peak_nano = 0
     for container in requests.init_containers:
         request_nano = container.requests_nano.get(resource, 0)
         peak_nano = max(peak_nano, sidecars_nano + request_nano)
