@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import statistics
 from array import array
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -27,6 +26,7 @@ from controller.api.spec import (
     load_key,
 )
 from controller.forecast.daily import DAY_MINUTES, HISTORY_DAYS, NO_METRIC, DailyPlan, build_plan
+from controller.forecast.warm_up import WARM_AGE_MAX_S, get_warm_age_s, measure_start_up_ns
 from controller.metrics.prometheus.history import STEP_S, LoadHistory
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.scope import ScopedQuery
@@ -50,12 +50,22 @@ _log = structlog.get_logger(__name__)
 
 
 class _Entry(msgspec.Struct):
-    """A plan and its inputs. `targets` is the load per pod of each metric. Times are minutes of Unix time."""
+    """A plan and its inputs. Minutes are those of Unix time.
+
+    Attributes:
+        targets: The load per pod of each metric.
+        warm_up_ns: The `warm-up` annotation.
+        start_up_ns: The usual time until a pod is ready, by which the floor leads a peak.
+        slowest_start_up_ns: The highest such time of any sync since the last plan, or None. Pods start more slowly when
+            the floor adds many at once, and those pods are gone by the next refresh.
+    """
 
     autoscaler: Autoscaler
     queries: Queries
     targets: list[tuple[MetricSpec, float]]
+    warm_up_ns: int
     start_up_ns: int = _START_UP_DEFAULT_NS
+    slowest_start_up_ns: int | None = None
     plan: DailyPlan | None = None
     start_minute: int = 0
     refresh_minute: float = 0
@@ -82,28 +92,38 @@ class Forecaster:
             return Forecast(None, str(error))
         if not targets:
             return Forecast(None, NO_METRIC)
-        plain = autoscaler.without_extensions()
-        queries = get_queries(metadata) if self._query_annotations else Queries()
-        entry = self._entries.get(autoscaler.key)
+
+        entry = self._update_entry(autoscaler, metadata, targets)
+        if (start_up_ns := measure_start_up_ns(pods)) is not None:
+            entry.slowest_start_up_ns = max(start_up_ns, entry.slowest_start_up_ns or 0)
+
         minute = self._now_minute()
-        if entry is None or (entry.autoscaler.spec.target, entry.queries, entry.targets) != (
-            plain.spec.target,
-            queries,
-            targets,
-        ):
-            entry = _Entry(plain, queries, targets, start_minute=minute)
-        elif entry.autoscaler != plain:
-            # The load per pod is unchanged, so the old plan applies until the new back-test is done.
-            entry = msgspec.structs.replace(entry, autoscaler=plain, refresh_minute=0)
-        self._entries[autoscaler.key] = entry
         if minute >= entry.refresh_minute:
             entry.refresh_minute = math.inf
-            entry.start_up_ns = _estimate_start_up_ns(pods)
+            usual_ns = measure_start_up_ns(pods, _START_UP_MAX_NS)
+            entry.start_up_ns = _START_UP_DEFAULT_NS if usual_ns is None else usual_ns
             if (requester := Requester(autoscaler.namespace, autoscaler.name)) not in self._waiting:
                 self._waiting.add(requester)
                 self._requests.put_nowait(requester)
+
         age_minutes = minute - entry.start_minute
         return _hold_replicas(observation, age_minutes) if entry.plan is None else entry.plan.at(age_minutes)
+
+    def _update_entry(self, autoscaler: Autoscaler, metadata: bytes, targets: list[tuple[MetricSpec, float]]) -> _Entry:
+        """Return the HPA's entry. It is due for a refresh if the HPA is new or has changed."""
+        plain = autoscaler.without_extensions()
+        queries = get_queries(metadata) if self._query_annotations else Queries()
+        warm_up_ns = autoscaler.spec.extensions.warm_up_ns
+
+        entry = self._entries.get(autoscaler.key)
+        load_inputs = (plain.spec.target, queries, targets)
+        if entry is None or (entry.autoscaler.spec.target, entry.queries, entry.targets) != load_inputs:
+            entry = _Entry(plain, queries, targets, warm_up_ns, start_minute=self._now_minute())
+        elif entry.autoscaler != plain or entry.warm_up_ns != warm_up_ns:
+            # The load per pod is unchanged, so the old plan applies until the new back-test is done.
+            entry = msgspec.structs.replace(entry, autoscaler=plain, warm_up_ns=warm_up_ns, refresh_minute=0)
+        self._entries[autoscaler.key] = entry
+        return entry
 
     async def run(self) -> None:
         """Compute the requested plans one at a time, until cancelled. Namespaces take turns."""
@@ -131,6 +151,7 @@ class Forecaster:
             problem = f"unexpected error: {error!r}"
         else:
             entry.plan = plan
+            entry.slowest_start_up_ns = None
             entry.start_minute = minute
             entry.refresh_minute = minute + DAY_MINUTES
             return
@@ -139,6 +160,10 @@ class Forecaster:
             entry.plan = DailyPlan(problem=problem)
 
     async def _compute_plan(self, entry: _Entry, end_s: int) -> DailyPlan:
+        warm_age_s = get_warm_age_s(entry.slowest_start_up_ns, entry.warm_up_ns)
+        if warm_age_s > WARM_AGE_MAX_S:
+            return DailyPlan(problem=f"pods need {warm_age_s} s to warm up, and the limit is {WARM_AGE_MAX_S} s")
+
         times_s = range(end_s - HISTORY_DAYS * DAY_MINUTES * STEP_S, end_s, STEP_S)
         loads: list[Sequence[float]] = []
         targets: dict[ScopedQuery, tuple[MetricSpec, float]] = {}
@@ -148,7 +173,7 @@ class Forecaster:
             # Of several metrics with the same query, only the lowest target can determine the floor.
             for metric, target in entry.targets:
                 with _skip_if_unavailable(metric, skipped):
-                    query = await self._history.build_query(entry.autoscaler, metric, entry.queries)
+                    query = await self._history.build_query(entry.autoscaler, metric, entry.queries, warm_age_s)
                     if query not in targets or target < targets[query][1]:
                         targets[query] = metric, target
             if len(targets) > PREDICTIVE_QUERIES_MAX:
@@ -196,15 +221,3 @@ def _get_target_per_pod(autoscaler: Autoscaler, metric: MetricSpec, pods: Sequen
         if not (request_milli := max(requests.values(), default=0)):
             raise MetricError("no pod with a CPU request was found")
     return get_target_per_pod(metric, request_milli / 1000)
-
-
-def _estimate_start_up_ns(pods: Sequence[Pod]) -> int:
-    """Return the median time from start to readiness. Very long times come from pods that recovered from a failure."""
-    times_ns = (
-        pod.ready.since_ns - pod.started_ns
-        for pod in pods
-        if pod.started_ns and pod.ready and pod.ready.status == "True"
-    )
-    return statistics.median_high(
-        [t_ns for t_ns in times_ns if 0 <= t_ns <= _START_UP_MAX_NS] or [_START_UP_DEFAULT_NS]
-    )

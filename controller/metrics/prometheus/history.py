@@ -1,5 +1,6 @@
 """Build and run the range queries for the past load of a scale target."""
 
+import math
 from collections.abc import Awaitable, Callable
 from typing import Final
 
@@ -38,10 +39,11 @@ _HASH_MIN: Final = 6
 """Only one hash in 40,000 is shorter, whereas name parts such as `db` are common."""
 
 _HASH_MAX: Final = 10
-_USAGE: Final = {
-    "cpu": "rate(container_cpu_usage_seconds_total{%s}[2m])",
-    "memory": "container_memory_working_set_bytes{%s}",
-}
+RATE_S: Final = 120
+"""The range of the rate of CPU usage."""
+
+_LOOKBACK_S: Final = 300
+"""The age of the oldest sample that an instant selector returns, by Prometheus's default."""
 
 RenderRule = Callable[[NamedQuery, str], Awaitable[ScopedQuery | None]]
 """Takes a metric query and a pod name pattern, and returns the query of the metric's rule, if any."""
@@ -62,22 +64,32 @@ class LoadHistory:
         self._server = server
         self._render_rule = render_rule
 
-    async def build_query(self, autoscaler: Autoscaler, metric: MetricSpec, annotation: Queries) -> ScopedQuery:
-        """Build the query from cAdvisor's series or the metric's definition, or raise `PrometheusError`."""
+    async def build_query(
+        self, autoscaler: Autoscaler, metric: MetricSpec, annotation: Queries, warm_age_s: int
+    ) -> ScopedQuery:
+        """Build the query from cAdvisor's series or the metric's definition, or raise `PrometheusError`.
+
+        A pod counts only from the age `warm_age_s`. Otherwise, the start-up usage of the pods that the floor adds would
+        look like a daily peak, and raise the floor further.
+        """
         namespace = autoscaler.namespace
         pods = build_pod_name_pattern(autoscaler.spec.target)
-        if isinstance(metric, ResourceMetric | ContainerResourceMetric) and metric.name in _USAGE:
+        if isinstance(metric, ResourceMetric | ContainerResourceMetric) and metric.name == "cpu":
             container = '!~"|POD"' if isinstance(metric, ResourceMetric) else f"={quote_string(metric.container)}"
-            return ScopedQuery(f"sum({_select_usage(autoscaler, metric.name, container)})", Scope(namespace))
+            matchers = f"namespace={quote_string(namespace)},pod=~{quote_string(pods)},container{container}"
+            return ScopedQuery(_sum_warm_cpu(matchers, warm_age_s), Scope(namespace))
         if isinstance(metric, ResourceMetric | ContainerResourceMetric | UnknownMetric):
             raise PrometheusError("no history query for this type of metric", "query")
 
         query = _to_metric_query(namespace, metric)
         if (complete := self._find_complete_query(query, annotation)) is not None:
-            text = _sum_over_pods(complete.text, pods) if isinstance(metric, PodsMetric) else complete.text
-            return ScopedQuery(text, complete.scope)
+            if isinstance(metric, PodsMetric):
+                return ScopedQuery(_sum_over_pods(_keep_warm(complete.text, warm_age_s), pods), complete.scope)
+            return complete
         if self._render_rule and (rendered := await self._render_rule(query, pods)):
-            return ScopedQuery(f"sum({rendered.text})", rendered.scope) if isinstance(metric, PodsMetric) else rendered
+            if isinstance(metric, PodsMetric):
+                return ScopedQuery(f"sum({_keep_warm(rendered.text, warm_age_s)})", rendered.scope)
+            return rendered
         raise PrometheusError(f"no Prometheus query is defined for metric {metric.metric.name}", "undefined")
 
     def _find_complete_query(self, query: NamedQuery, annotation: Queries) -> ScopedQuery | None:
@@ -118,11 +130,25 @@ class LoadHistory:
         await self._server.close()
 
 
-def _select_usage(autoscaler: Autoscaler, resource: str, container_matcher: str) -> str:
-    namespace, pods = map(quote_string, (autoscaler.namespace, build_pod_name_pattern(autoscaler.spec.target)))
-    usage = _USAGE[resource] % f"namespace={namespace},pod=~{pods},container{container_matcher}"
+def _sum_warm_cpu(matchers: str, warm_age_s: int) -> str:
+    """Sum the CPU usage of the containers that were already warm when the range of the rate began."""
+    counter = f"container_cpu_usage_seconds_total{{{matchers}}}"
+    age_s = warm_age_s + RATE_S
+    existed = f"{counter} offset {age_s}s"
+    # A restarted container has a new series, unless the labels `id` and `name` are dropped. Its counter then resets.
+    restarted = f"resets({counter}[{age_s + _LOOKBACK_S}s]) > 0"
+    usage = f"rate({counter}[{RATE_S}s]) and {existed} unless {restarted}"
     # The same container may be scraped by several jobs.
-    return f"max by (pod, container) ({usage})"
+    return f"sum(max by (pod, container) ({usage}))"
+
+
+def _keep_warm(promql: str, warm_age_s: int) -> str:
+    """Keep the series of a per-pod result that have had a value at every step since before their warm-up."""
+    steps = math.ceil((warm_age_s + RATE_S) / STEP_S) + 1
+    # The range covers the same steps whether or not it includes its start, which changed in Prometheus 3.
+    range_s = steps * STEP_S - 1
+    # A line break ends any comment in the query.
+    return f"({promql}\n) and count_over_time(({promql}\n)[{range_s}s:{STEP_S}s]) >= {steps}"
 
 
 def _sum_over_pods(promql: str, pod_pattern: str) -> str:

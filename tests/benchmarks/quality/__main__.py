@@ -46,7 +46,7 @@ def run_floor(model: WorkloadModel, *, has_history: bool) -> Score:
     if simulation.forecaster is not None and has_history:
         first_week = StockModel(model, 0, 0, begin_ns)
         first_week.score(70)
-        for sync, usage in enumerate(first_week.usage):
+        for sync, usage in enumerate(first_week.list_usage()):
             simulation.forecaster.observe(sync * model.sync_period_ns, {"cpu": usage})
     else:
         simulation.forecaster = None
@@ -59,7 +59,12 @@ def run_floor(model: WorkloadModel, *, has_history: bool) -> Score:
 
 def run_case(demand: Demand, start_up_s: int) -> tuple[Score, list[float]]:
     """Return the stock HPA's score, and Q, the relative cost and the relative rescales of each variant."""
-    model = WorkloadModel(loads={"cpu": demand}, start_up_ns=start_up_s * NANOSECONDS, resolution_ns=30 * NANOSECONDS)
+    model = WorkloadModel(
+        loads={"cpu": demand},
+        start_up_ns=start_up_s * NANOSECONDS,
+        start_up_usage=1 / demand.target,
+        resolution_ns=30 * NANOSECONDS,
+    )
     counted = StockModel(model, WEEK_NS - WARM_UP_NS, WEEK_NS, 2 * WEEK_NS)
     frontier = [counted.score(target) for target in TARGETS]
     stock = frontier[TARGETS.index(70)]

@@ -3,7 +3,7 @@
 import math
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from controller.util.timestamps import NANOSECONDS
@@ -27,9 +27,15 @@ class StockModel:
         times_ns = range(begin_ns, end_ns, self._period_ns)
         self._demand = [curve.mean(t_ns, t_ns + self._period_ns) * scale for t_ns in times_ns]
         self._measured = [curve.mean(t_ns - model.resolution_ns, t_ns) * scale for t_ns in times_ns]
-        self.usage: list[float] = []  # The total CPU usage at each sync of the last run.
+        self._syncs: list[tuple[float, int, int]] = []
+        self._start_up_cores = min(model.start_up_usage * model.loads["cpu"].target, 1)
         self._first = (scored_ns - begin_ns) // self._period_ns
         self._start_up, self._resolution = model.start_up_ns // self._period_ns, model.resolution_ns // self._period_ns
+
+    def list_usage(self) -> Iterator[list[float]]:
+        """Yield the CPU usage of each pod, oldest pod first, at each sync of the last call of `score`."""
+        for cores, ready, replicas in self._syncs:
+            yield [cores] * ready + [self._start_up_cores] * (replicas - ready)
 
     def score(self, target: int, window_s: int = 300) -> Score:
         replicas = min(max(math.ceil(self._demand[0] * 100 / target), REPLICAS_MIN), REPLICAS_MAX)
@@ -37,13 +43,13 @@ class StockModel:
         started = deque([replicas], maxlen=self._start_up)
         warmed = deque([replicas], maxlen=self._start_up + self._resolution)
         window = deque([replicas], maxlen=window_s * NANOSECONDS // self._period_ns)
-        self.usage = []
+        self._syncs = []
         cost, lost, rescales, sampled, warm, percent = 0, 0.0, 0, 0, 0, 0.0
         for sync, (demand, measured) in enumerate(zip(self._demand, self._measured, strict=True)):
             ready = min(started)
             if sync % self._resolution == 0:
                 sampled, warm, percent = replicas, min(warmed), math.floor(min(measured / ready, 1) * 1000 + 1e-6) / 10
-            self.usage.append(min(measured, ready))
+            self._syncs.append((min(measured / ready, 1), ready, replicas))
             sampled, warm = min(sampled, replicas), min(warm, replicas)
             window.append(_propose(percent, target, replicas, warm, replicas - sampled))
             desired = max(min(max(window), max(2 * replicas, 4), REPLICAS_MAX), REPLICAS_MIN)

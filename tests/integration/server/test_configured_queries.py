@@ -100,7 +100,7 @@ async def test_sync_reads_the_query_and_traces_its_chart_value(router: MetricsRo
 async def test_history_uses_the_query(router: MetricsRouter) -> None:
     metric = replace(b.external_metric(average_milli=1), metric=MetricIdentifier("Backlog"))
     assert router.history is not None
-    query = await router.history.build_query(b.hpa(metric), metric, Queries({"Backlog": "annotated"}))
+    query = await router.history.build_query(b.hpa(metric), metric, Queries({"Backlog": "annotated"}), 180)
     assert query.text == BACKLOG
 
 

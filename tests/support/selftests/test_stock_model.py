@@ -19,7 +19,12 @@ def test_model_matches_the_algorithm(start_up_s: int) -> None:
     rng = random.Random(start_up_s)  # noqa: S311
     rows = (f"{index * 300 + rng.randrange(100)},{rng.uniform(2, 20)}" for index in range(100))
     demand = Demand(curve=parse_history("\n".join(rows)), target=0.7, capacity=1, limit=1)
-    model = WorkloadModel(loads={"cpu": demand}, start_up_ns=start_up_s * NANOSECONDS, resolution_ns=30 * NANOSECONDS)
+    model = WorkloadModel(
+        loads={"cpu": demand},
+        start_up_ns=start_up_s * NANOSECONDS,
+        start_up_usage=1 / demand.target,
+        resolution_ns=30 * NANOSECONDS,
+    )
     builder = SummaryBuilder()
     for step in Simulation(STOCK, model, model.initial_replicas(STOCK, 0)).steps(8 * HOUR_NS):
         if step.t_ns >= HOUR_NS:

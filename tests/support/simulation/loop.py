@@ -120,7 +120,7 @@ class Simulation:
         replicas = self._workload.replicas
         scale = Scale(replicas, replicas, SELECTOR)
         pods = self._workload.pods(t_ns)
-        forecast = None if self.forecaster is None else self.forecaster.observe(t_ns, self._meter.totals)
+        forecast = None if self.forecaster is None else self.forecaster.observe(t_ns, self._meter.usage)
         overlapping = (self._autoscaler.key,) if pods else ()
         extensions = ExtensionInputs(forecast=forecast)
         return Observation(scale, self._status, pods, self._readings, overlapping, extensions=extensions)

@@ -103,14 +103,15 @@ class Meter:
     """Produces the metric readings of a simulated workload.
 
     Attributes:
-        totals: The latest measured total over all ready pods, by `load_key`. It excludes load above their limits.
+        usage: The latest measurement of each pod, oldest pod first, by `load_key`. It includes start-up usage, and
+            excludes load above the limits. An Object or External metric has one value.
     """
 
     def __init__(self, metrics: tuple[MetricSpec, ...], model: WorkloadModel, seed: int) -> None:
         self._metrics = metrics
         self._model = model
         self._seed = seed
-        self.totals: dict[str, float] = {}
+        self.usage: dict[str, list[float]] = {}
 
     def requests(self) -> PodRequests:
         """Return pod requests that match the request of every resource metric."""
@@ -143,20 +144,20 @@ class Meter:
             load *= 1 + random.Random(f"{self._seed}/{key}/{t_ns}").uniform(-model.noise, model.noise)  # noqa: S311
         share = load / max(ready, 1)
         if isinstance(metric, ObjectMetric | ExternalMetric):
-            self.totals[key] = load
+            self.usage[key] = [load]
             value = _to_milli(share if has_value_target(metric) else load)
             return ObjectReading(value, at_ns) if isinstance(metric, ObjectMetric) else ExternalReading((value,), at_ns)
         used = min(share, demand.limit)
         pods = enumerate(workload.names)
-        self.totals[key] = used * ready
+        start_up = 0.0 if isinstance(metric, PodsMetric) else min(model.start_up_usage * demand.target, demand.limit)
+        self.usage[key] = [used] * ready + [start_up] * (workload.replicas - ready)
         if isinstance(metric, PodsMetric):
             busy = Sample(_to_milli(used), at_ns, window_ns)
             idle = Sample(0, at_ns, window_ns)
             return PodsReading({pod: busy if index < ready else idle for index, pod in pods})
         container = _OTHER_CONTAINERS if isinstance(metric, ResourceMetric) else metric.container
         serving, starting = (
-            (ContainerUsage(container, {metric.name: _to_milli(amount)}),)
-            for amount in (used, min(model.start_up_usage * demand.target, demand.limit))
+            (ContainerUsage(container, {metric.name: _to_milli(amount)}),) for amount in (used, start_up)
         )
         return ResourceReading(
             tuple(PodUsage(pod, at_ns, window_ns, serving if index < ready else starting) for index, pod in pods)

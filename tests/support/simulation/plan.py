@@ -1,18 +1,17 @@
 """The daily forecast of a simulated workload."""
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from statistics import fmean
-from typing import Final
 
 from controller.api.observed import Forecast
 from controller.api.spec import Autoscaler, get_load_metrics, get_target_per_pod, is_cpu, load_key
 from controller.forecast.daily import DAY_MINUTES, NO_METRIC, DailyPlan, build_plan
+from controller.forecast.warm_up import get_warm_age_s
+from controller.metrics.prometheus.history import RATE_S
+from controller.util.timestamps import NANOSECONDS
 from tests.support.simulation.curve import MINUTE_NS
 from tests.support.simulation.model import WorkloadModel
-
-_RATE_NS: Final = 2 * MINUTE_NS
-"""The range of the rate in the controller's query for past CPU usage."""
 
 
 class SimulatedForecaster:
@@ -26,24 +25,32 @@ class SimulatedForecaster:
             for metric in get_load_metrics(autoscaler)
         }
         self._rates = {load_key(metric) for metric in autoscaler.metrics if is_cpu(metric)}
-        self._recent: deque[Mapping[str, float]] = deque(maxlen=max(_RATE_NS // model.sync_period_ns, 1))
+        warm_age_s = get_warm_age_s(model.start_up_ns, autoscaler.spec.extensions.warm_up_ns)
+        self._rate_syncs = max(RATE_S * NANOSECONDS // model.sync_period_ns, 1)
+        age_syncs = (warm_age_s + RATE_S) * NANOSECONDS // model.sync_period_ns
+        self._recent: deque[Mapping[str, Sequence[float]]] = deque(maxlen=age_syncs + 1)
         self._first_ns: int | None = None
         self._history: list[float] = []
         self._plan = DailyPlan(problem="not enough history")
 
-    def observe(self, t_ns: int, totals: Mapping[str, float]) -> Forecast:
-        """Record the latest measured totals by `load_key`, and return the forecast for `t_ns`."""
+    def observe(self, t_ns: int, usage: Mapping[str, Sequence[float]]) -> Forecast:
+        """Record the usage of all pods, as in `Meter.usage`, and return the forecast for `t_ns`."""
         if not self._targets:
             return Forecast(None, NO_METRIC)
         if self._first_ns is None:
             self._first_ns = t_ns
-        self._recent.append(dict(totals))
+        self._recent.append(dict(usage))
         minute = (t_ns - self._first_ns) // MINUTE_NS
         for _ in range(minute - len(self._history)):
-            self._history.append(max(self._get_total(key) / target for key, target in self._targets.items()))
+            load = max(self._get_total(key) / target for key, target in self._targets.items())
+            self._history.append(round(load, 9))  # The rounding error of a sum must not add a replica.
             if len(self._history) % DAY_MINUTES == 0:
                 self._plan = build_plan(self._autoscaler, [self._history], self._start_up_ns)
         return self._plan.at(minute)
 
     def _get_total(self, key: str) -> float:
-        return fmean(totals[key] for totals in self._recent) if key in self._rates else self._recent[-1][key]
+        """Sum the usage of the warm pods, as the controller's query does."""
+        # The newest pods are removed first, so the number of pods above an age is the lowest count since then.
+        warm = min(len(usage[key]) for usage in self._recent)
+        syncs = self._rate_syncs if key in self._rates else 1
+        return fmean(sum(usage[key][:warm]) for usage in list(self._recent)[-syncs:])

@@ -18,6 +18,7 @@ from controller.metrics.prometheus.scope import UNRESTRICTED, ScopedQuery
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.tools.dashboard.figures import build_timeline_figure
 from controller.tools.summary import build_point
+from tests.support import builders as b
 from tests.support.control_loop.fakes import LoopClock
 from tests.support.control_loop.objects import WEB, scale
 from tests.support.control_loop.stub_cluster import HPAS, StubCluster
@@ -46,7 +47,7 @@ class Cluster(StubCluster):
         conditions = self.objects[HPAS]["web"]["status"]["conditions"]
         return " ".join(item["message"] for item in conditions if item["type"] == "ExtensionActive")
 
-    async def _build_query(self, _: object, metric: ExternalMetric, __: object) -> ScopedQuery:
+    async def _build_query(self, _: object, metric: ExternalMetric, *__: object) -> ScopedQuery:
         return ScopedQuery(metric.metric.name, UNRESTRICTED)
 
     async def _call(self, function: Callable[..., object], *arguments: object) -> object:
@@ -132,6 +133,7 @@ class StubHistory:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.queries: list[str] = []
+        self.warm_ages_s: list[int] = []
         self.is_down = False
         self.forecaster = Forecaster(cast("Any", self), LoopClock(), query_annotations=False)
         monkeypatch.setattr(asyncio, "to_thread", self._make_plan)
@@ -139,7 +141,8 @@ class StubHistory:
     async def _make_plan(self, _: object, __: object, loads: list[list[float]], ___: object) -> DailyPlan:
         return DailyPlan((round(max(load[0] for load in loads)),) * DAY_MINUTES)
 
-    async def build_query(self, _: object, metric: ExternalMetric, __: object) -> str:
+    async def build_query(self, _: object, metric: ExternalMetric, __: object, warm_age_s: int) -> str:
+        self.warm_ages_s.append(warm_age_s)
         return metric.metric.name
 
     async def read(self, query: str, start_s: int, _: int) -> dict[int, float]:
@@ -192,3 +195,44 @@ async def test_failed_refresh_keeps_the_plan_for_three_days(monkeypatch: pytest.
         floors = [(await history.get("shop/web", ("a", 1), wait_s=3_000)).replicas for _ in range(90)]
     assert floors == [12] * 87 + [None] * 3  # The refresh after 87 × 3,000 s is the first after three days.
     assert len(history.queries) > 50
+
+
+def request_plan(history: StubHistory, start_ups_s: list[int], warm_up: str = "0s") -> Forecast:
+    """Run the forecaster's part of a sync, with one pod for each start-up time."""
+    hpa = b.annotate(b.hpa(b.external_metric(average_milli=1000)), **{"predictive": "enforce", "warm-up": warm_up})
+    pods = tuple(b.pod(started_s=-90_000, ready_since_s=-90_000 + time_s) for time_s in start_ups_s)
+    return history.forecaster.get(hpa, b"{}", Observation(scale(2), Status(), pods))
+
+
+@pytest.mark.looptime
+@pytest.mark.parametrize(
+    ("start_ups_s", "warm_up", "warm_age_s"),
+    [
+        ([30, 30, 2_000], "0s", 150),
+        ([1_500, 1_500], "0s", 1_620),
+        ([30, 80_000, 80_000], "20m", 1_230),
+        ([80_000], "0s", 3_720),
+        ([], "0s", 3_720),
+    ],
+)
+async def test_history_leaves_out_the_warm_up_of_the_workload(
+    monkeypatch: pytest.MonkeyPatch, start_ups_s: list[int], warm_up: str, warm_age_s: int
+) -> None:
+    history = StubHistory(monkeypatch)
+    async with running(history.forecaster.run()):
+        request_plan(history, start_ups_s, warm_up)
+        await asyncio.sleep(10)
+    assert history.warm_ages_s == [warm_age_s]
+
+
+@pytest.mark.looptime
+async def test_new_plan_uses_the_slowest_start_since_the_last_plan(monkeypatch: pytest.MonkeyPatch) -> None:
+    history = StubHistory(monkeypatch)
+    async with running(history.forecaster.run()):
+        for start_up_s, warm_up in ((30, "0s"), (600, "0s"), (30, "3m"), (30, "4m"), (30, "24h")):
+            request_plan(history, [start_up_s], warm_up)
+            await asyncio.sleep(10)
+        forecast = request_plan(history, [30], "24h")
+    assert history.warm_ages_s == [150, 780, 270]
+    assert forecast.replicas is None
+    assert "to warm up" in forecast.detail
