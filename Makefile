@@ -226,7 +226,7 @@ COMPILE := --quiet --universal --python-version 3.11 --generate-hashes --no-emit
 lock-check: $(VENV)/.development ## Check that the lock files have wheels for every supported Python and platform
 	@for python in $(PYTHONS); do for platform in {x86_64,aarch64}-{manylinux_2_28,apple-darwin}; do \
 		echo "Python $$python on $$platform"; \
-		MACOSX_DEPLOYMENT_TARGET=13.0 $(BIN)/uv pip install --quiet --dry-run --python $(BIN)/python --target $(VENV)/lock-check \
+		MACOSX_DEPLOYMENT_TARGET=$$([ $$python = 3.15 ] && echo 15.0 || echo 13.0) $(BIN)/uv pip install --quiet --dry-run --python $(BIN)/python --target $(VENV)/lock-check \
 			--python-version $$python --python-platform $$platform --only-binary :all: --require-hashes \
 			$(patsubst %,--requirement requirements/%.txt,build runtime lab development); \
 	done; done
