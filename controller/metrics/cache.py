@@ -13,15 +13,24 @@ K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
 TTL_MAX_S: Final = 3.0
+SERVED_TTL_MAX_S: Final = 4.5
 STALE_MAX_S: Final = 2.0
 
 MAX_AGE_S: Final[ContextVar[float | None]] = ContextVar("max_age_s", default=None)
 """The oldest cached response that the current task accepts. It is set for HPAs with a shortened sync period."""
 
+IS_SERVED: Final = ContextVar("is_served", default=False)
+"""Whether the current task reads for the served metrics APIs. Their clients spread their reads over the period."""
+
 
 def cache_ttl_s(period_s: float) -> float:
     """Return the TTL of metric responses: short enough that no HPA sees the same response twice."""
     return min(TTL_MAX_S, 0.2 * period_s)
+
+
+def served_ttl_s(period_s: float) -> float:
+    """Return the TTL of results for the served metrics APIs. With the time to respond, they stay under 5 s old."""
+    return min(SERVED_TTL_MAX_S, 0.3 * period_s)
 
 
 def stale_window_s(period_s: float) -> float:
@@ -184,10 +193,13 @@ class RefreshingValue(Generic[V]):
         except Exception as error:
             if self._cached is None:
                 raise
-            value, ttl_s = self._cached[0], self._retry_s  # Keep the old value and retry later.
+            value = self._cached[0]  # Keep the old value and retry later.
+            ttl_s = self._retry_s
             self._on_error(error)
         finally:
             self._task = None
+
+        self._cached = (value,)
         # Start the TTL now, so that a slow read does not expire immediately.
-        self._cached, self._expires_s = (value,), self._time_s() + ttl_s
+        self._expires_s = self._time_s() + ttl_s
         return value

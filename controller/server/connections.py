@@ -13,6 +13,7 @@ from itertools import chain
 from typing import Final, NamedTuple, cast
 
 from aiohttp import web
+from cachetools import LRUCache
 
 
 class ConnectionLimits(NamedTuple):
@@ -38,6 +39,14 @@ _SOCKET_BUFFER_BYTES: Final = {socket.SO_RCVBUF: 16 * 1024, socket.SO_SNDBUF: 64
 
 _BONUS: Final = 50
 """The handshakes that do not count against a peer with a verified connection. The API server opens many at once."""
+
+HANDSHAKES_PER_S: Final = 10.0
+"""The TLS handshakes of one address without a verified connection. Each costs about 3 ms of CPU time."""
+
+HANDSHAKE_BURST: Final = 150
+"""Enough for the first connections of the API server, none of which is verified yet."""
+
+_ADDRESSES_MAX: Final = 4096
 
 _BACKLOG: Final = 1024
 _ACCEPTS_PER_ITERATION: Final = 16
@@ -70,13 +79,15 @@ class _Pool:
 
     def add(self, connection: "ClientConnection") -> None:
         if sum(map(len, self.by_peer.values())) >= self.limits.connections:
-            _, candidates = max(
-                self.by_peer.items(), key=lambda item: len(item[1]) - _BONUS * (item[0] in self._preferred)
-            )
+            candidates = self.by_peer[max(self.by_peer, key=self._count_charged)]
             # Closing a connection of the API server in mid-request would fail that request.
             idle = (other for other in candidates if self.limits is VERIFIED and not other.is_busy)
             next(idle, next(iter(candidates))).abort()
         self.by_peer.setdefault(connection.peer, {})[connection] = None
+
+    def _count_charged(self, peer: tuple[str, int]) -> int:
+        bonus = _BONUS if peer in self._preferred else 0
+        return len(self.by_peer[peer]) - bonus
 
     def make_room(self) -> None:
         """Abort the oldest responses of the peers with the most unsent bytes, until the rest fits the limit."""
@@ -104,6 +115,26 @@ class ConnectionPools:
         self.anonymous = _Pool(ANONYMOUS, preferred=self.verified.by_peer)
 
 
+class HandshakeLimiter:
+    """A token bucket for each client address."""
+
+    def __init__(self) -> None:
+        self._full_at_s: LRUCache[str, float] = LRUCache(_ADDRESSES_MAX)
+
+    def try_acquire(self, address: str, now_s: float) -> bool:
+        """Take a token for one handshake, or return False if the address has none."""
+        full_at_s = max(now_s, self._full_at_s.get(address, now_s))
+        missing_tokens = (full_at_s - now_s) * HANDSHAKES_PER_S
+        if missing_tokens > HANDSHAKE_BURST - 1:
+            return False
+        self._full_at_s[address] = full_at_s + 1 / HANDSHAKES_PER_S
+        return True
+
+    def reset(self, address: str) -> None:
+        """Refill the bucket of an address that has presented a trusted certificate."""
+        self._full_at_s.pop(address, None)
+
+
 class Acceptor:
     """Accepts the connections of one socket for an aiohttp server, within the limits."""
 
@@ -113,6 +144,7 @@ class Acceptor:
         self.server = server
         self.head_timeout_s = head_timeout_s
         self.pools = pools
+        self.limiter = HandshakeLimiter()
         self._get_context = get_context
         self._handshakes: set[asyncio.Task[None]] = set()
 
@@ -139,9 +171,19 @@ class Acceptor:
         await asyncio.gather(*self._handshakes)
 
     def _admit(self, client: socket.socket, address: tuple[str, int]) -> None:
+        if not self._may_connect(client, address[0]):
+            client.close()  # Leaving it in the accept queue would delay the API server's connections behind it.
+            return
         task = asyncio.create_task(self._connect(ClientConnection(self, client, address[0]), client))
         self._handshakes.add(task)
         task.add_done_callback(self._handshakes.discard)
+
+    def _may_connect(self, client: socket.socket, address: str) -> bool:
+        if self._get_context is None:
+            return True
+        # The API server opens a connection for each concurrent request.
+        is_verified = (address, client.getsockname()[1]) in self.pools.verified.by_peer
+        return is_verified or self.limiter.try_acquire(address, asyncio.get_running_loop().time())
 
     async def _connect(self, connection: "ClientConnection", client: socket.socket) -> None:
         context = self._get_context() if self._get_context else None
@@ -170,7 +212,8 @@ class ClientConnection(asyncio.Protocol):
         self.acceptor = acceptor
         self._socket = client
         self._pending = bytearray()
-        self._passed_bytes = self._passed_lines = 0
+        self._passed_bytes = 0
+        self._passed_lines = 0
         self._deadline: asyncio.TimerHandle | None = None
         self._pool = acceptor.pools.anonymous
         self._pool.add(self)
@@ -209,6 +252,7 @@ class ClientConnection(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)
         if transport.get_extra_info("peercert"):
             self._move_to(self.acceptor.pools.verified)
+            self.acceptor.limiter.reset(self.peer[0])
         self._handler = self.acceptor.server()
         self._handler.connection_made(transport)
         # Buffered data would keep a closed connection open, so make writes wait until the kernel has accepted them.
@@ -230,7 +274,7 @@ class ClientConnection(asyncio.Protocol):
         end = len(pending) if index < 0 else index + len(_END_OF_HEAD)
         part = bytes(pending[self._passed_bytes : end])
         self._passed_bytes = end
-        self._passed_lines = self._passed_lines + part.count(b"\n")
+        self._passed_lines += part.count(b"\n")
         if end > limits.head_bytes or self._passed_lines > limits.head_lines:
             if not self._transport.is_closing():
                 self._transport.write(_HEAD_TOO_LARGE)

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from itertools import takewhile
 from typing import Final
 
 from cachetools import LRUCache
@@ -12,7 +13,7 @@ from controller.api.observed import ReadFailure, Reading
 from controller.metrics.client import NamedQuery
 from controller.metrics.options import DEFAULT_POLICY, QueryPolicy
 from controller.metrics.prometheus.evaluation import PodLister, evaluate
-from controller.metrics.prometheus.promql.literals import PromqlError
+from controller.metrics.prometheus.promql.literals import TOKENS_MAX, PromqlError
 from controller.metrics.prometheus.promql.queries import Query, is_parsed, restrict_to_namespace
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.runner import QueryRunner
@@ -20,7 +21,9 @@ from controller.metrics.prometheus.scope import Scope
 from controller.metrics.throttled_log import READ_FAILED
 from controller.util.fairness import Pacer
 
-PARSE_INTERVAL_S: Final = 0.04
+PARSE_INTERVAL_S: Final = 0.12
+"""The time between two new queries of `TOKENS_MAX` tokens, each of which takes up to 30 ms to parse."""
+
 _UNPACED_TOKENS_MAX: Final = 80
 _TOKEN: Final = re.compile(r"\w{1,20}|\S")
 
@@ -62,19 +65,25 @@ class AnnotationMetricsClient:
         await self._runner.server.close()
 
     async def _restrict(self, promql: str, namespace: str) -> Query:
-        """Restrict a query to the namespace. New long queries are paced, because parsing one takes up to 10 ms."""
+        """Restrict a query to the namespace. New long queries are paced, because parsing blocks the event loop."""
         self._admit(namespace, hash(promql))  # First, so that a rejected query costs nothing.
-        if not is_parsed(promql, namespace, self._policy) and len(_TOKEN.findall(promql)) > _UNPACED_TOKENS_MAX:
-            await self._parsing.wait(1)
+
+        if not is_parsed(promql, namespace, self._policy):
+            token_count = min(len(_TOKEN.findall(promql)), TOKENS_MAX)
+            if token_count > _UNPACED_TOKENS_MAX:
+                await self._parsing.wait((token_count / TOKENS_MAX) ** 2)  # The parse time is quadratic.
         return restrict_to_namespace(promql, namespace, self._policy)
 
     def _admit(self, namespace: str, key: int) -> None:
         """Record the use of a query, or raise PromqlError if it is new and the namespace has too many."""
         now_s = asyncio.get_running_loop().time()
         used_s = self._in_use.setdefault(namespace, {})
+
         # The entries are in the order of their last use.
-        while used_s and used_s[oldest := next(iter(used_s))] < now_s - IN_USE_S:
-            del used_s[oldest]
+        expired = list(takewhile(lambda other: used_s[other] < now_s - IN_USE_S, used_s))
+        for other in expired:
+            del used_s[other]
+
         if used_s.pop(key, None) is None and len(used_s) >= QUERIES_PER_NAMESPACE_MAX:
             raise PromqlError(
                 f"namespace {namespace} has used {QUERIES_PER_NAMESPACE_MAX} different queries in the last "

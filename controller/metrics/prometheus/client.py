@@ -258,7 +258,7 @@ def _build_matchers(definition: MetricDefinition, query: NamedQuery) -> Matchers
     if rule.mapping.namespaced or not isinstance(query, ExternalQuery):
         with attribute_to_rule(rule.line):
             label = definition.mapping.label_of(NAMESPACES)
-    scope = Scope(query.namespace, label, rule.line, rule.template.text, rule.location, rule.is_from_helm)
+    scope = Scope(query.namespace, label, rule.line, rule_location=rule.location, is_from_helm=rule.is_from_helm)
     return Matchers(scope, query.metric.parse_selector())
 
 
@@ -300,7 +300,11 @@ async def _query_points(
     with attribute_to_rule(rule.line):
         mapping = LabelMapping(rule.mapping, names)
         scope = Scope(
-            namespace, mapping.label_of(NAMESPACES), rule.line, rule.template.text, rule.location, rule.is_from_helm
+            namespace,
+            mapping.label_of(NAMESPACES),
+            rule.line,
+            rule_location=rule.location,
+            is_from_helm=rule.is_from_helm,
         )
         matchers = Matchers(scope)
         label = mapping.label_of(PODS)

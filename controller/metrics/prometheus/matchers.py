@@ -5,12 +5,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from controller.api.selectors import Selector
 from controller.metrics.prometheus.mapper import MappingError
-from controller.metrics.prometheus.promql.literals import quote_string
-from controller.metrics.prometheus.promql.selectors import format_label
+from controller.metrics.prometheus.promql.literals import PromqlError, quote_string
+from controller.metrics.prometheus.promql.selectors import Matcher, format_label, format_matchers
 from controller.metrics.prometheus.responses import PrometheusError
-from controller.metrics.prometheus.scope import Scope, ScopedQuery
+from controller.metrics.prometheus.scope import Scope, ScopedQuery, find_unconfined
 from controller.metrics.prometheus.templates import Template, TemplateError
 
 _LABEL: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_.]*")
@@ -78,26 +80,50 @@ class Matchers:
         }
         try:
             query = template.render(values)
+            exempt = _find_exempt(template, values, self._scope)
         except TemplateError as error:
             raise QueryError(f"the rule's query cannot be rendered: {error}") from error
         if not query.strip():
             raise QueryError("the rule's query is empty after rendering")
-        return ScopedQuery(query, self._scope, tuple(group_by))
+        return ScopedQuery(query, replace(self._scope, exempt=exempt), tuple(group_by))
 
     def find_ignored(self, template: Template, promql: str) -> dict[str, str]:
         """Return the matchers that a rendered query does not contain, by role."""
-        ignored = {}
         compact = promql.replace(" ", "").replace("'", '"')
         reads_values = "LabelValuesByName" in template.text
+
+        def is_used(text: str, value: str) -> bool:
+            as_pattern = text.replace("=", "=~", 1)
+            return text in compact or as_pattern in compact or (reads_values and value in promql)
+
+        ignored = {}
         for role, matchers in self._by_role.items():
-            used = [text for text, _ in matchers if text in compact or text.replace("=", "=~", 1) in compact]
-            absent = [text for text, value in matchers if text not in used and not (reads_values and value in promql)]
+            absent = [text for text, value in matchers if not is_used(text, value)]
             if absent:
                 ignored[role] = ",".join(absent)
         return ignored
 
     def _add(self, role: str, label: str, operator: str, values: Sequence[str]) -> None:
         joined = "|".join(values)
-        self._texts.append(f"{format_label(label)}{_OPERATORS[operator]}{quote_string(joined)}")
-        self._by_role[role].append((self._texts[-1], joined))
+        text = f"{format_label(label)}{_OPERATORS[operator]}{quote_string(joined)}"
+        self._texts.append(text)
+        self._by_role[role].append((text, joined))
         self.values[label] = joined
+
+
+def _find_exempt(template: Template, values: dict[str, Any], scope: Scope) -> frozenset[str]:
+    """Return the selectors that the rule itself leaves unconfined, such as the other side of a join.
+
+    They are the selectors that lack the namespace even if the template gets it directly from the scope. The result
+    does not depend on the matchers that `Matchers` built, so a mistake in those cannot exempt a selector.
+    """
+    if not scope.label:
+        return frozenset()
+    confined = values | {
+        "LabelMatchers": format_matchers([Matcher(scope.label, "=", scope.namespace)]),
+        "LabelValuesByName": values["LabelValuesByName"] | {scope.label: scope.namespace},
+    }
+    try:
+        return frozenset(find_unconfined(template.render(confined), scope))
+    except PromqlError:
+        return frozenset()  # The check before the request reports the invalid string.

@@ -3,14 +3,14 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextvars import ContextVar
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 import structlog
 from msgspec.structs import replace
 
 from controller.api.observed import ExternalReading, PodsReading, QueryTrace, Sample
-from controller.metrics.cache import SingleFlightCache, cache_ttl_s
+from controller.metrics.cache import IS_SERVED, SingleFlightCache, cache_ttl_s, served_ttl_s
 from controller.metrics.client import MetricNotFound, MetricResult
 from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.promql.independence import format_any_object
@@ -26,6 +26,9 @@ from controller.util.timestamps import NANOSECONDS
 
 SELECTORS_MAX: Final = 8
 """Skip the lookup for queries with more series selectors, because each selector costs one request."""
+
+SHARED_TTL_FRACTION: Final = 1 / 3
+"""For syncs, the lifetime of a shared result as a fraction of the lifetime of other results."""
 
 _NS_PER_MILLI: Final = NANOSECONDS // 1000
 _TRACES: Final = ContextVar[dict[str, QueryTrace]]("traces")
@@ -97,6 +100,16 @@ def build_external_reading(vector: Vector, times: Times) -> ExternalReading | No
     return ExternalReading(vector.values_milli, times.lookup({}, vector.points[0].at_ns) if vector.points else None)
 
 
+_Cache = SingleFlightCache[ScopedQuery, Vector]
+
+
+class _Caches(NamedTuple):
+    """The results of queries as the HPAs wrote them, and of queries that were widened to a whole namespace."""
+
+    own: _Cache
+    shared: SharedQueries
+
+
 class QueryRunner:
     """Runs instant queries. The clients for rules, annotations and configured queries share one runner."""
 
@@ -107,10 +120,13 @@ class QueryRunner:
         self.server = server
         self.logger = ThrottledLogger(server.name, time_s)
         self._settings = settings
-        self._cache: SingleFlightCache[ScopedQuery, Vector] = SingleFlightCache(
-            server.query, time_s, cache_ttl_s(period_s)
-        )
-        self._shared = SharedQueries(server, time_s, period_s)
+
+        def build_caches(ttl_s: float, shared_ttl_s: float) -> _Caches:
+            shared = SharedQueries(server, time_s, period_s, shared_ttl_s)
+            return _Caches(SingleFlightCache(server.query, time_s, ttl_s), shared)
+
+        self._for_syncs = build_caches(cache_ttl_s(period_s), SHARED_TTL_FRACTION * cache_ttl_s(period_s))
+        self._for_served = build_caches(served_ttl_s(period_s), served_ttl_s(period_s))
 
     async def run(
         self, query: ScopedQuery, names: Sequence[str] = (), parsed: Query | None = None, *, uses_times: bool = False
@@ -126,36 +142,45 @@ class QueryRunner:
         Raises:
             PrometheusError: The query failed. A failure to read the scrape times is only logged.
         """
-        needs_times = self._settings.sample_times
-        if needs_times is None:
-            needs_times = uses_times or self._settings.sample_age_max_s > 0
         scope = query.scope
         add_to_trace(
             query.text, rule_line=scope.rule_line, rule_location=scope.rule_location, value_path=scope.value_path
         )
 
-        shared = self._shared.choose(query, names) if self._settings.share_queries else None
-        if shared is not None and (result := await self._run_shared(shared, names, needs_times=needs_times)):
-            add_to_trace(query.text, promql=shared.text, is_shared=True)
-            _trace_result(query, result[0], names)
-            return result
+        caches = self._for_served if IS_SERVED.get() else self._for_syncs
+        needs_times = self._settings.sample_times
+        if needs_times is None:
+            needs_times = uses_times or self._settings.sample_age_max_s > 0
+
+        shared = caches.shared.choose(query, names) if self._settings.share_queries else None
+        if shared is not None:
+            result = await self._run_shared(caches.shared, shared, names, needs_times=needs_times)
+            if result is not None:
+                add_to_trace(query.text, promql=shared.text, is_shared=True)
+                _trace_result(query, result[0], names)
+                return result
+
         _log.debug("querying Prometheus", query=query.text)
-        try:
-            vector = await self._cache.get(query)
-        except PrometheusError as error:
-            add_to_trace(query.text, is_invalid=error.is_query_error)
-            raise
+        is_reused = caches.own.is_available(query)
+        vector = await _fetch_traced(caches.own, query)
+        # The scrape times come second, so that a hanging metric takes only one permit.
+        times = await self._try_read_times(caches.own, query, parsed) if needs_times else Times()
+        if is_reused and IS_SERVED.get():
+            vector = await _fetch_traced(caches.own, query)  # It may have expired while this read waited.
         _trace_result(query, vector, names)
+        return vector, times
+
+    async def _try_read_times(self, cache: _Cache, query: ScopedQuery, parsed: Query | None) -> Times:
+        """Return the scrape times of a query, or unknown times if they cannot be read."""
         try:
-            # The scrape times come second, so that a hanging metric takes only one permit.
-            return vector, await read_times(query, self._cache.get, parsed) if needs_times else Times()
+            return await read_times(query, cache.get, parsed)
         except (PromqlError, PrometheusError) as error:
             cause = error.cause if isinstance(error, PrometheusError) else "parser"
             self.logger.report("cannot determine sample age", str(error), f"age {cause}")
-            return vector, Times()
+            return Times()
 
     async def _run_shared(
-        self, shared: ScopedQuery, names: Sequence[str], *, needs_times: bool
+        self, queries: SharedQueries, shared: ScopedQuery, names: Sequence[str], *, needs_times: bool
     ) -> tuple[Vector, Times] | None:
         """Return the part of a shared result that belongs to `names`, or None if the HPA must send its own query.
 
@@ -163,16 +188,26 @@ class QueryRunner:
         """
         _log.debug("querying Prometheus", query=shared.text)
         try:
-            async with asyncio.timeout(self._shared.wait_max_s):
-                vector = await self._shared.get(shared)
-                times = await read_times(shared, self._shared.get) if needs_times else Times()
+            async with asyncio.timeout(queries.wait_max_s):
+                vector = await queries.get(shared)
+                times = await read_times(shared, queries.get) if needs_times else Times()
+                if IS_SERVED.get():
+                    vector = await queries.get(shared)  # It may have expired while this read waited.
         except (PrometheusError, TimeoutError) as error:
-            self._shared.pause(shared)
-            reason = str(error) or f"no response within {self._shared.wait_max_s:g} s"
+            queries.pause(shared)
+            reason = str(error) or f"no response within {queries.wait_max_s:g} s"
             message = "a shared query failed, falling back to one query per HPA"
             self.logger.report(message, reason, "shared", namespace=shared.scope.namespace)
             return None
         return vector.select(names), replace(times, is_shared=True)
+
+
+async def _fetch_traced(cache: _Cache, query: ScopedQuery) -> Vector:
+    try:
+        return await cache.get(query)
+    except PrometheusError as error:
+        add_to_trace(query.text, is_invalid=error.is_query_error)
+        raise
 
 
 async def read_times(
@@ -182,8 +217,14 @@ async def read_times(
     selectors = (parsed or parse_query(query.text)).selectors
     if selectors is None or len(selectors) > SELECTORS_MAX:
         return Times()
+
+    scope = query.scope
+    if scope.rule_line is not None:
+        # A rule may have a selector without braces, which the parser prints with empty braces.
+        scope = replace(scope, exempt=scope.exempt | {""})
     grouping = f" by ({', '.join(map(format_label, query.labels))}) " if query.labels else ""
-    lookups = (replace(query, text=f"min{grouping}(timestamp({selector.text}))") for selector in selectors)
+    lookups = [ScopedQuery(f"min{grouping}(timestamp({item.text}))", scope, query.labels) for item in selectors]
+
     vectors = await asyncio.gather(*map(fetch, lookups))
     return Times(query.labels, tuple(zip(selectors, vectors, strict=True)))
 

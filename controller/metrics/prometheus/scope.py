@@ -13,7 +13,7 @@ import msgspec
 
 from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.queries import NAMESPACE
-from controller.metrics.prometheus.promql.selectors import Matcher, find_matchers
+from controller.metrics.prometheus.promql.selectors import Matcher, find_matchers, format_matchers
 from controller.metrics.prometheus.responses import PrometheusError
 
 _LABEL_SETS: Final = re.compile(r"\{[^{}=]+=.*", re.DOTALL)
@@ -27,7 +27,8 @@ class Scope(msgspec.Struct, frozen=True, gc=False):
         namespace: The HPA's namespace.
         label: The label that holds the namespace. It is empty if the administrator allows reading all namespaces.
         rule_line: The line of the rule that the query comes from, or None.
-        template: The query template of that rule. Only the administrator can write selectors into it.
+        exempt: The selectors that the administrator wrote into that rule without the HPA's namespace, as
+            `find_unconfined` returns them.
         rule_location: The place where users edit that rule.
         is_from_helm: Whether that place is a Helm value.
         value_path: The chart value of the configured query that the query comes from, or "".
@@ -36,7 +37,7 @@ class Scope(msgspec.Struct, frozen=True, gc=False):
     namespace: str
     label: str = NAMESPACE
     rule_line: int | None = None
-    template: str = ""
+    exempt: frozenset[str] = frozenset()
     rule_location: str = ""
     is_from_helm: bool = False
     value_path: str = ""
@@ -86,30 +87,26 @@ def enforce_scope(query: ScopedQuery) -> Iterator[None]:
         raise PrometheusError(message, cause, is_query_error=True) from error
 
 
-def _check_namespace(query: ScopedQuery) -> None:
-    """Raise PrometheusError unless every selector matches only the HPA's namespace.
+def find_unconfined(promql: str, scope: Scope) -> list[str]:
+    """Return the matchers of each selector that lacks the scope's namespace. Raise PromqlError for an invalid string.
 
-    A rule is exempt where its template has no namespace matcher or names a fixed namespace, as in prometheus-adapter.
-    Selectors without braces are not checked: only a template can produce them.
+    Selectors without braces are not found. Only a template can produce them, and they cannot hold any matcher.
     """
+    # The name of a namespace has no character that is special in a pattern.
+    confining = {Matcher(scope.label, operator, scope.namespace) for operator in ("=", "=~")}
+    return [format_matchers(matchers) for matchers in find_matchers(promql) if confining.isdisjoint(matchers)]
+
+
+def _check_namespace(query: ScopedQuery) -> None:
+    """Raise PrometheusError unless every selector matches only the HPA's namespace, or is exempt."""
     scope = query.scope
     if not scope.label:
         return
     try:
-        is_allowed = all(_is_allowed(matchers, scope) for matchers in find_matchers(query.text))
+        unconfined = find_unconfined(query.text, scope)
     except PromqlError as error:
         raise PrometheusError(f"invalid PromQL: {error}", "query", is_query_error=True) from error
-    if not is_allowed:
+
+    if not all(selector in scope.exempt for selector in unconfined):
         message = f"the query was not sent because it could read series outside namespace {scope.namespace}"
         raise PrometheusError(message, "namespace", is_query_error=True)
-
-
-def _is_allowed(matchers: list[Matcher], scope: Scope) -> bool:
-    selected = [item.value for item in matchers if item.label == scope.label and item.operator in ("=", "=~")]
-    if scope.namespace in selected:
-        return True
-    # A template may also derive a namespace from the HPA's, for example by adding a suffix.
-    return scope.rule_line is not None and all(
-        value in scope.template or all(part in scope.template for part in value.split(scope.namespace))
-        for value in selected
-    )

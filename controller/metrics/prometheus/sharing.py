@@ -2,7 +2,8 @@
 
 The shared query is an HPA's own query, with the matcher for its objects replaced by a matcher for all objects. HPAs
 with the same namespace, rule and metric selector therefore arrive at the same text. The rate limiter syncs the HPAs of
-a namespace together, so a short cache is enough for one request per sync period.
+a namespace together, so a short cache is enough for one request per sync period. The built-in controller spreads its
+HPAs over the period, so the served metrics APIs keep a result longer.
 """
 
 from collections.abc import Callable, Sequence
@@ -18,9 +19,6 @@ from controller.metrics.prometheus.promql.selectors import format_label
 from controller.metrics.prometheus.responses import SERIES_MAX, Vector
 from controller.metrics.prometheus.scope import ScopedQuery
 from controller.metrics.prometheus.server import PrometheusServer
-
-TTL_FRACTION: Final = 1 / 3
-"""The lifetime of a shared result, as a fraction of the lifetime of other results."""
 
 DEMAND_PERIODS: Final = 3.0
 """The sync periods for which a query stays shared after two HPAs last needed it together."""
@@ -80,12 +78,12 @@ class SharedQueries:
         wait_max_s: The time after which an HPA stops waiting for a shared query and sends its own.
     """
 
-    def __init__(self, server: PrometheusServer, time_s: Callable[[], float], period_s: float) -> None:
+    def __init__(self, server: PrometheusServer, time_s: Callable[[], float], period_s: float, ttl_s: float) -> None:
         self._server = server
         self._time_s = time_s
         self._period_s = period_s
         self.wait_max_s = cache_ttl_s(period_s)
-        self._ttl_s = TTL_FRACTION * cache_ttl_s(period_s)
+        self._ttl_s = ttl_s
         self._cache: SingleFlightCache[ScopedQuery, Vector] = SingleFlightCache(self._fetch, time_s, self._ttl_s)
         # Only the hash of a query is kept, because a query can be large. A collision cannot change any value.
         self._groups: LRUCache[int, _Group] = LRUCache(GROUPS_MAX)
@@ -96,14 +94,19 @@ class SharedQueries:
         widened = widen_query(query, names) if MAX_AGE_S.get() is None else None
         if widened is None:
             return None
+
         now_s = self._time_s()
         group = self._groups.setdefault(hash(widened), _Group(names[0], now_s))
-        if now_s - group.last_read_s < self._ttl_s and group.last_name not in names:
+        follows_other_workload = now_s - group.last_read_s < self._ttl_s and group.last_name not in names
+        if follows_other_workload:
             group.wanted_until_s = now_s + DEMAND_PERIODS * self._period_s
         group.last_name = names[0]
         group.last_read_s = now_s
-        if not group.paused_until_s <= now_s < group.wanted_until_s or not can_share(widened):
+
+        is_wanted = group.paused_until_s <= now_s < group.wanted_until_s
+        if not is_wanted or not can_share(widened):
             return None
+
         if not self._cache.is_available(widened):
             if group.balance < 0:
                 self.pause(widened)

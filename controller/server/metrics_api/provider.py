@@ -25,6 +25,7 @@ from controller.api.spec import MetricIdentifier, Reference
 from controller.informer.factory import InformerFactory
 from controller.kube.discovery import ApiResource, Discovery, NoMatch
 from controller.kube.errors import ApiError, ClientError
+from controller.metrics.cache import IS_SERVED
 from controller.metrics.client import ExternalQuery, MetricNotFound, MetricResult, NamedQuery, ObjectQuery, PodsQuery
 from controller.metrics.router import MetricsRouter
 from controller.server.metrics_api.annotations import AnnotationIndex
@@ -131,7 +132,8 @@ class MetricsProvider:
             raise MetricsApiError(HTTPStatus.SERVICE_UNAVAILABLE, f"API discovery failed: {error}") from error
 
     async def _read_defined(self, query: NamedQuery) -> MetricResult:
-        """Read a metric as the HPAs that request it define it."""
+        """Read a metric as the HPAs that request it define it. It runs in a task of its own."""
+        IS_SERVED.set(True)
         if self._annotations is None or self._router.is_configured(query):
             return await self._router.read_without_api(query)
         if not self._informers.is_fresh(query.namespace):

@@ -71,6 +71,11 @@ class _Subject(msgspec.Struct):
     names: Sequence[str] = ()
     selector_labels: Sequence[str] = ()
 
+    @property
+    def probe_scope(self) -> Scope:
+        """The scope of the probes. Only those of a rule may look for its series in other namespaces."""
+        return replace(self.scope, label="") if self.rule else self.scope
+
     def get_role(self, matcher: Matcher) -> str:
         """Return the entry of `_ROLES` that a matcher belongs to."""
         if matcher.label == NAME:
@@ -195,7 +200,7 @@ class _Inspection:
             mapping = LabelMapping(rule.mapping, served)
             is_scoped = rule.mapping.namespaced or not isinstance(metric, ExternalMetric)
             label = _get_label(mapping, NAMESPACES) if is_scoped else ""
-            subject = _Subject(Scope(namespace, label, rule.line, rule.template.text), rule, series)
+            subject = _Subject(Scope(namespace, label, rule.line), rule, series)
             subject.selector_labels = selector_labels
             if resource is not None and resource != NAMESPACES:
                 subject.resource = served.singular(resource.resource)
@@ -297,7 +302,7 @@ class _Inspection:
         if self._remaining > PROBES_MAX / 2:
             with suppress(PrometheusError):
                 self._remaining -= len(parse_query(promql).selectors or ())
-                times = await read_times(ScopedQuery(promql, subject.scope), self._prober.times.get)
+                times = await read_times(ScopedQuery(promql, subject.probe_scope), self._prober.times.get)
                 evaluated_ns = [point.at_ns for _, vector in times.scraped or () for point in vector.points]
                 if evaluated_ns and (scraped_ns := times.lookup({}, 0)) is not None:
                     return round((max(evaluated_ns) - scraped_ns) / NANOSECONDS, 1)
@@ -310,7 +315,7 @@ class _Inspection:
         self._remaining -= 1
         if self._remaining < 0:
             raise PrometheusError(f"the HPA needs more than {PROBES_MAX} probing queries", "probes")
-        return await self._prober.series.get(ScopedQuery(f"topk({_SERIES_MAX}, {promql})", subject.scope))
+        return await self._prober.series.get(ScopedQuery(f"topk({_SERIES_MAX}, {promql})", subject.probe_scope))
 
 
 def guess_series(rules: Sequence[DiscoveryRule], metric: str) -> Iterator[tuple[DiscoveryRule, str]]:

@@ -19,6 +19,8 @@ DEFAULTS = Case("hpa-controller")
 FAST = Case("with short periods")
 SHARDED = tuple(Case(f"with {total} shards", shards=total) for total in (2, 4))
 UNSHARED = Case("without sharing", flags=("--prometheus-share-queries=false", "--prometheus-sample-times=true"))
+SERVED = Case("built-in, served APIs")
+"""The built-in controller scales, and hpa-controller takes the place of prometheus-adapter."""
 PROMETHEUS_SUITE = "prometheus"
 
 SUITES = {
@@ -26,6 +28,6 @@ SUITES = {
     "medium": (3_000, (BUILT_IN, DEFAULTS, FAST)),
     "noisy": (3_000, (BUILT_IN, DEFAULTS)),
     "large": (10_000, (BUILT_IN, DEFAULTS, *SHARDED)),
-    PROMETHEUS_SUITE: (1_000, (BUILT_IN, UNSHARED, DEFAULTS)),
+    PROMETHEUS_SUITE: (1_000, (BUILT_IN, SERVED, UNSHARED, DEFAULTS)),
 }
 """The number of HPAs, and the cases that run one after another on the same control plane."""

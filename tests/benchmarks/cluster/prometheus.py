@@ -1,4 +1,4 @@
-"""Compare the cost of one Pods metric from a real Prometheus, read directly or through the real prometheus-adapter."""
+"""Compare the cost of one Pods metric from a real Prometheus, read directly or through a metrics API."""
 
 import asyncio
 import math
@@ -15,7 +15,7 @@ import msgspec
 
 from controller.api import quantity
 from tests.benchmarks.cluster import audit
-from tests.benchmarks.cluster.cases import BUILT_IN, DEFAULTS, UNSHARED, Case
+from tests.benchmarks.cluster.cases import BUILT_IN, DEFAULTS, SERVED, UNSHARED, Case
 from tests.benchmarks.cluster.controllers import read_cpu_s, start_controllers
 from tests.benchmarks.cluster.measure import warm_up
 from tests.benchmarks.cluster.metrics_stub import wall_s
@@ -27,9 +27,9 @@ from tests.support.cluster import autoscalers
 from tests.support.cluster.aggregation import register_metrics_apis, unregister_metrics_apis
 from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
 from tests.support.cluster.control_plane import ControlPlane
-from tests.support.cluster.controller_process import Metrics
-from tests.support.cluster.metrics_server import MetricsApi
-from tests.support.cluster.server_process import ServerProcess
+from tests.support.cluster.controller_process import PROGRAM, Metrics
+from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE, MetricsApi
+from tests.support.cluster.server_process import ServerProcess, reserve_port
 from tests.support.cluster.waiting import wait_until
 
 _BASE, _CYCLE_S = 100_000, 6_000
@@ -108,18 +108,20 @@ async def start_testbed(plane: ControlPlane, apps: list[App], period_s: float) -
 
 
 async def measure(testbed: PrometheusTestbed, case: Case, periods: int) -> PrometheusResult:
-    """Warm up a case and measure it for `periods` sync periods. Only the built-in controller uses the adapter."""
+    """Warm up a case and measure it for `periods` sync periods. Only the built-in controller uses an adapter."""
     plane, prometheus = testbed.plane, testbed.prometheus
     position = plane.audit_log.position()
     processes = {"Prometheus": prometheus.process, "API server": plane.api_server, "etcd": plane.etcd}
     flags: tuple[str, ...] = "--metrics-source=custom=prometheus", f"--prometheus-url={prometheus.url}"
+    flags += (f"--prometheus-rules={testbed.rules}",)
     flags += ("--status-update-budget=0",)  # The data age needs a status update from every sync.
     async with AsyncExitStack() as stack:
         if case == BUILT_IN:
             processes["Adapter"] = await _start_adapter(testbed, stack)
-        [controller] = await start_controllers(
-            plane, case, testbed.period_s, stack, *flags, f"--prometheus-rules={testbed.rules}"
-        )
+        elif case == SERVED:
+            processes["Adapter"] = await _start_served_apis(testbed, stack, *flags)
+        scaler = BUILT_IN if case == SERVED else case
+        [controller] = await start_controllers(plane, scaler, testbed.period_s, stack, *flags)
         processes["Controller"] = controller.process
 
         async def read_counters() -> dict[str, float]:
@@ -177,15 +179,16 @@ def render_results(results: dict[str, PrometheusResult]) -> str:
         for result in results.values()
     ]
     targets = []
-    for label, field, factor, baseline in (
-        ("Prometheus queries per sync", "queries_per_sync", 1 / 20, BUILT_IN),
-        ("Total CPU per sync (ms)", "total_cpu_ms", 0.4, BUILT_IN),
-        ("p99 data age (s)", "age_p99_s", 1, UNSHARED),
+    for label, field, case, factor, baseline in (
+        ("Prometheus queries per sync", "queries_per_sync", DEFAULTS, 1 / 20, BUILT_IN),
+        ("Prometheus queries per sync, served APIs", "queries_per_sync", SERVED, 1 / 10, BUILT_IN),
+        ("Total CPU per sync (ms)", "total_cpu_ms", DEFAULTS, 0.4, BUILT_IN),
+        ("p99 data age (s)", "age_p99_s", DEFAULTS, 1, UNSHARED),
     ):
-        if not {DEFAULTS.name, baseline.name} <= results.keys():
+        if not {case.name, baseline.name} <= results.keys():
             targets.append((label, "–", "–", "not measured"))
             continue
-        value, limit = getattr(results[DEFAULTS.name], field), factor * getattr(results[baseline.name], field)
+        value, limit = getattr(results[case.name], field), factor * getattr(results[baseline.name], field)
         is_met = math.isfinite(value) and value <= limit
         basis = f"{factor:.2g} × {baseline.name}"
         targets.append((label, f"{limit:.3f} ({basis})", f"{value:.3f}", "yes" if is_met else "**no**"))
@@ -204,11 +207,43 @@ async def _start_adapter(testbed: PrometheusTestbed, stack: AsyncExitStack) -> S
     process, url = await stack.enter_async_context(
         start_adapter(plane, testbed.rules, testbed.prometheus.url, "adapter", *_ADAPTER_FLAGS, service=True)
     )
-    await register_metrics_apis(plane.admin, int(url.rpartition(":")[2]), plane.files.authority, _VERSIONS)
+    await _register(testbed, stack, int(url.rpartition(":")[2]))
+    return process
+
+
+async def _start_served_apis(testbed: PrometheusTestbed, stack: AsyncExitStack, *flags: str) -> ServerProcess:
+    """Serve custom.metrics.k8s.io with hpa-controller until `stack` closes, in shadow mode as on a managed cluster."""
+    plane = testbed.plane
+    plane.files.authority.issue_server("tls", [f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"])
+    with reserve_port() as holder:
+        port = int(holder.getsockname()[1])
+    command = [
+        str(PROGRAM),
+        "run",
+        "--shadow",
+        f"--kubeconfig={plane.admin_kubeconfig}",
+        f"--horizontal-pod-autoscaler-sync-period={testbed.period_s:g}s",
+        "--metrics-bind-address=0",
+        "--health-probe-bind-address=0",
+        "--introspection-bind-address=127.0.0.1:0",
+        f"--metrics-api-bind-address=127.0.0.1:{port}",
+        f"--metrics-api-cert-dir={plane.files.certificates}",
+        *flags,
+    ]
+    process = ServerProcess(SERVED.name, command, plane.files.logs / "served.log")
+    process.start()
+    stack.callback(process.kill)
+    await _register(testbed, stack, port)
+    return process
+
+
+async def _register(testbed: PrometheusTestbed, stack: AsyncExitStack, port: int) -> None:
+    """Register the server on this port until `stack` closes, and wait for its metric."""
+    plane = testbed.plane
+    await register_metrics_apis(plane.admin, port, plane.files.authority, _VERSIONS)
     stack.push_async_callback(unregister_metrics_apis, plane.admin, _VERSIONS)
     path = f"/apis/custom.metrics.k8s.io/v1beta2/namespaces/{testbed.apps[0].namespace}/pods/*/requests"
     await wait_until(lambda: plane.admin.get(path), "the adapter's metric", ignoring=(ApiError, *CONNECTION_ERRORS))
-    return process
 
 
 async def _count_queries(prometheus: Prometheus) -> float:

@@ -18,9 +18,12 @@ from controller.api.spec import MetricIdentifier, Reference
 from controller.metrics.client import ExternalQuery, NamedQuery, ObjectQuery, PodsQuery
 from controller.metrics.options import ServerSettings, SourceSettings
 from controller.metrics.prometheus.annotated import PARSE_INTERVAL_S
+from controller.metrics.prometheus.matchers import Matchers
 from controller.metrics.prometheus.responses import PrometheusError
+from controller.metrics.prometheus.rules import QUERY_FIELDS
 from controller.metrics.prometheus.scope import Scope, ScopedQuery
 from controller.metrics.prometheus.server import ANNOTATION_BYTES_MAX, ANNOTATION_BYTES_PER_S, PrometheusServer
+from controller.metrics.prometheus.templates import Template
 from controller.metrics.registry import build_metrics_router
 from controller.metrics.router import MetricsRouter
 from tests.support.fake_prometheus import FakePrometheus, fake_prometheus, sample
@@ -118,18 +121,40 @@ async def test_requests_stay_in_the_namespace(source: str, tmp_path: Path, gener
         ('a{exported_namespace="shop"}', None, False),
         ('a{namespace!="shop"}', None, False),
         ('a{namespace="victim"}', "a{<<.LabelMatchers>>}", False),
+        ('a{pod="p"}', "a{<<.LabelMatchers>>}", False),
+        ("a{}", "a{<<.LabelMatchers>>}", False),
+        ('a{namespace!="shop"}', "a{<<.LabelMatchers>>}", False),
+        ('a{namespace="es"}', "<<.Series>>{<<.LabelMatchers>>}", False),
+        ('a{namespace="shop"} * b{c="d"}', 'a{<<.LabelMatchers>>} * b{c="d"}', True),
+        ('a{pod="p"} * b{c="d"}', 'a{<<.LabelMatchers>>} * b{c="d"}', False),
+        ('a{namespace="bank-db"}', 'a{namespace="<<.LabelValuesByName.namespace>>-db"}', False),
         ('a{namespace="ingress"}', 'a{namespace="ingress"}', True),
         ('a{namespace="shop-db"}', 'a{namespace="<<.LabelValuesByName.namespace>>-db"}', True),
     ],
 )
 async def test_server_checks_instant_and_range_queries(*, text: str, template: str | None, is_sent: bool) -> None:
-    query = ScopedQuery(text, Scope("shop", rule_line=1, template=template) if template else Scope("shop"))
+    scope = Scope("shop")
+    if template:
+        scope = Matchers(Scope("shop", rule_line=1)).render(Template(template, QUERY_FIELDS), "a", ()).scope
+    query = ScopedQuery(text, scope)
     async with fake_prometheus() as fake:
         server = PrometheusServer(ServerSettings(fake.url, timeout_s=600))
         results = await asyncio.gather(server.query(query), server.query_range(query, 0, 1, 1), return_exceptions=True)
         await server.close()
     assert fake.queries == [text] * (2 if is_sent else 0)
     assert all(isinstance(result, PrometheusError) is not is_sent for result in results)
+
+
+async def test_rule_is_not_sent_if_its_matchers_lose_the_namespace(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Matchers, "_add", lambda *_: None)
+    async with fake_prometheus() as fake, open_router(fake, tmp_path, ("prometheus",)) as (router, _):
+        fake.series = SERIES
+        reading = await router.read(external_query("rps"))
+    assert isinstance(reading, ReadFailure)
+    assert "could read series outside namespace default" in reading.message
+    assert fake.queries == []
 
 
 @pytest.mark.parametrize("label", ["namespace", '"k8s.namespace.name"'])
@@ -172,7 +197,7 @@ async def test_large_adapter_responses_are_paced(tmp_path: Path, monkeypatch: py
 
 async def test_new_long_queries_are_parsed_in_turn(tmp_path: Path) -> None:
     async with fake_prometheus() as fake, open_router(fake, tmp_path, ("api",)) as (router, _):
-        texts = ["+".join(name * 100) for name in "abcde"]
+        texts = ["+".join(name * 251) for name in "abcde"]
         start_s = asyncio.get_running_loop().time()
         await asyncio.gather(*(router.read(ExternalQuery("default", MetricIdentifier("a"), text)) for text in texts))
         assert asyncio.get_running_loop().time() - start_s >= 4.9 * PARSE_INTERVAL_S

@@ -13,6 +13,7 @@ import pytest
 import uvloop
 from aiohttp import web
 
+from controller.server import connections
 from controller.server.auth import CertificateWatcher
 from controller.server.connections import ANONYMOUS, UNSENT_BYTES_MAX, VERIFIED
 from controller.server.listener import HttpListener
@@ -104,6 +105,12 @@ def run(request: pytest.FixtureRequest, tmp_path: Path, caplog: pytest.LogCaptur
     assert caplog.get_records("call") == []
 
 
+@pytest.fixture
+def unlimited_handshakes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let one address fill a pool at once, instead of over ten seconds."""
+    monkeypatch.setattr(connections, "HANDSHAKE_BURST", 1000)
+
+
 def build_request(path: str, headers: bytes = b"") -> bytes:
     return b"GET %s HTTP/1.1\r\nHost: x\r\n%s\r\n" % (path.encode(), headers)
 
@@ -129,6 +136,34 @@ async def wait_until(condition: Callable[[], object]) -> None:
         await asyncio.sleep(0.005)
 
 
+@pytest.mark.parametrize("run", ["uvloop-tls", "uvloop-verified"], indirect=True)
+def test_handshakes_are_limited_by_address_before_any_tls_work(run: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connections, "HANDSHAKE_BURST", 3)
+    monkeypatch.setattr(connections, "HANDSHAKES_PER_S", 1e-6)
+
+    async def scenario(site: Site) -> None:
+        admitted = [await site.connect(handshake=False) for _ in range(3)]
+        for _ in range(20):
+            assert await read_until_closed(await site.connect(handshake=False)) == b""
+        assert not any(reader.at_eof() for reader, _ in admitted)
+
+        # Only a verified client may exceed the burst.
+        for _ in range(10 if run.security == "verified" else 3):
+            stream = await site.connect(VICTIM)
+            assert await get(stream, "/other") == b"/other"
+            stream[1].transport.abort()
+
+    run(scenario)
+
+
+def test_handshake_limiter_admits_the_burst_and_then_the_rate() -> None:
+    limiter = connections.HandshakeLimiter()
+    admitted = sum(limiter.try_acquire(ATTACKER, number / 300) for number in range(300 * 40))
+    assert admitted == pytest.approx(connections.HANDSHAKE_BURST + 40 * connections.HANDSHAKES_PER_S, abs=1)
+    assert limiter.try_acquire(VICTIM, 40)
+
+
+@pytest.mark.usefixtures("unlimited_handshakes")
 def test_full_listener_closes_the_oldest_connections_of_the_busiest_address(run: Runner) -> None:
     async def scenario(site: Site) -> None:
         victim = await site.connect(VICTIM)
@@ -155,6 +190,7 @@ def test_handshakes_of_a_verified_peer_survive_an_attack_from_many_addresses(run
     run(scenario)
 
 
+@pytest.mark.usefixtures("unlimited_handshakes")
 def test_requests_in_flight_are_bounded_and_end_with_their_connections(run: Runner) -> None:
     limit = (VERIFIED if run.security == "verified" else ANONYMOUS).connections
 

@@ -150,6 +150,7 @@ async def run_controller(directory: Path, *flags: str) -> AsyncIterator[Environm
             await wait_until(has_synced, "the caches to sync", poll_s=0.01)
             proxy = proxy_authority.issue_client("proxy", "front-proxy")
             proxy_authority.issue_client("other-name", "kubelet")
+            proxy_authority.issue_client("no-name", None)
             yield Environment(manager, lab, prometheus, authority, proxy, reviews)
         finally:
             stop.set()
@@ -188,6 +189,7 @@ async def test_identity_headers_count_only_from_the_front_proxy(env: Environment
     for credential, expected in (
         (None, 401),
         (Credential(tmp_path / "other-name.crt", tmp_path / "other-name.key"), 401),
+        (Credential(tmp_path / "no-name.crt", tmp_path / "no-name.key"), 401),
         (env.authority.issue_client("from-cluster-ca", "front-proxy"), 0),
         (CertificateAuthority(tmp_path, "proxy-ca").issue_client("from-ca-of-same-name", "front-proxy"), 0),
     ):

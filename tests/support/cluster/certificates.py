@@ -32,8 +32,8 @@ class CertificateAuthority:
         self.certificate = directory / f"{name}.crt"
         _write(self.certificate, self.certificate_pem)
 
-    def issue_client(self, file_name: str, user: str, groups: Sequence[str] = ()) -> Credential:
-        """Issue a client certificate with the user as common name and at most one group as organization."""
+    def issue_client(self, file_name: str, user: str | None, groups: Sequence[str] = ()) -> Credential:
+        """Issue a client certificate with the user, if any, as common name and at most one group as organization."""
         (group,) = groups or (None,)
         leaf = self._authority.issue_cert("client.invalid", common_name=user, organization_name=group)
         return self._save(file_name, leaf)

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 TEXT_MAX: Final = 100_000
-TOKENS_MAX: Final = 300
+TOKENS_MAX: Final = 500
 """The token limit, because parse time is quadratic. A string counts as one token, whatever its length."""
 
 STRING: Final = r"""(?:"(?:[^"\\\n]++|\\.)*+"|'(?:[^'\\\n]++|\\.)*+'|`[^`]*+`)"""

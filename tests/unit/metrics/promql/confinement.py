@@ -36,13 +36,12 @@ def find_selectors(query: str) -> list[promql_parser.VectorSelector]:
     return found
 
 
-def is_confined(query: str, namespace: str) -> bool:
+def is_confined(query: str, namespace: str, label: str = "namespace") -> bool:
     """Return whether every selector has an equality matcher for the namespace."""
     masked = mask(query)
     return all(
         any(
-            (matcher.name, str(matcher.op), masked.get_string(matcher.value))
-            == ("namespace", "MatchOp.Equal", namespace)
+            (matcher.name, str(matcher.op), masked.get_string(matcher.value)) == (label, "MatchOp.Equal", namespace)
             for matcher in selector.matchers.matchers
         )
         and not selector.matchers.or_matchers

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import promql_parser
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from controller.metrics.prometheus.promql.literals import TEXT_MAX, TOKENS_MAX, PromqlError, mask, quote_string
@@ -23,6 +23,15 @@ def test_every_selector_is_restricted_to_namespace(query: str, namespace: str) -
         assert restrict_to_namespace(query, namespace).text == text
     assert len(find_selectors(text)) == len(find_selectors(query))
     assert is_confined(text, namespace)
+
+
+@settings(max_examples=60, deadline=None)
+@given(queries())
+@example("rate(a[1m]) + b")
+def test_every_selector_gets_all_forced_labels(query: str) -> None:
+    text = parse_query(query, (("namespace", "shop"), ("cluster", "eu"))).text
+    assert is_confined(text, "shop")
+    assert is_confined(text, "eu", "cluster")
 
 
 @settings(max_examples=60, deadline=None)

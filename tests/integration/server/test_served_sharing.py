@@ -1,0 +1,108 @@
+"""The served metrics APIs share results between HPAs whose syncs are spread over the period, in virtual time."""
+
+import asyncio
+import json
+import random
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+from msgspec.structs import replace
+
+from controller.api import quantity
+from controller.api.observed import Pod, PodRequests
+from controller.api.selectors import Selector
+from controller.metrics.options import ServerSettings, SourceSettings
+from controller.metrics.prometheus.rules import parse_rules
+from controller.metrics.registry import build_metrics_router
+from controller.server.metrics_api.provider import MetricsProvider
+from controller.server.metrics_api.requests import parse_path
+from tests.support.fake_prometheus import FakePrometheus, fake_prometheus, sample
+from tests.support.kube_clients import connected_to
+from tests.support.lab.clock import run_in_virtual_time
+from tests.support.metrics_clients import build_dependencies, serve_discovery
+from tests.support.raw_server import Received, http_response, serving
+
+PERIOD_S = 15
+PERIODS = 4
+PODS = [Pod(f"app{number}-0", {"app": f"app{number}"}, "Running", PodRequests(())) for number in range(50)]
+RULES = """\
+rules:
+- seriesQuery: rps
+  resources: {template: <<.Resource>>}
+  name: {as: by_rule}
+  metricsQuery: sum(rps{<<.LabelMatchers>>}) by (<<.GroupBy>>)
+"""
+
+
+def list_pods(_: str, selector: Selector) -> list[Pod]:
+    return [pod for pod in PODS if selector.matches(pod.labels)]
+
+
+@asynccontextmanager
+async def open_provider(
+    draw_latency_s: Callable[[], float], *, sample_times: bool
+) -> AsyncIterator[tuple[MetricsProvider, FakePrometheus]]:
+    """Open a provider whose Prometheus returns the loop time of the evaluation as the value of each pod."""
+
+    async def respond(_: Received, writer: asyncio.StreamWriter) -> None:
+        result = [sample(str(asyncio.get_running_loop().time()), pod=pod.name) for pod in PODS]
+        await asyncio.sleep(draw_latency_s())
+        body = {"status": "success", "data": {"resultType": "vector", "result": result}}
+        writer.write(http_response(json.dumps(body).encode()))
+
+    async with fake_prometheus() as fake, serving(serve_discovery) as api, connected_to(api.url) as client:
+        fake.series = [{"__name__": "rps", "namespace": "default", "pod": "app0-0"}]
+        fake.default = respond
+        settings = SourceSettings({"custom": ("prometheus",)}, ServerSettings(fake.url), sample_times=sample_times)
+        deps = replace(build_dependencies(client), pods=list_pods, period_s=PERIOD_S)
+        queries = {"default": {"by_query": "sum by (pod) (rps)"}}
+        router = build_metrics_router(settings, deps, rules=parse_rules(RULES, "rules.yaml"), queries=queries)
+        store = SimpleNamespace(matching=list_pods, count_checks=lambda *_: 0)
+        informers = SimpleNamespace(pods=store, is_fresh=lambda _: True)
+        try:
+            yield MetricsProvider(router, cast("Any", informers), deps.discovery, deps.clock), fake
+        finally:
+            await asyncio.sleep(PERIOD_S)  # Let abandoned requests finish.
+            await router.close()
+
+
+async def sync_all(provider: MetricsProvider, metric: str, rng: random.Random) -> list[float]:
+    """Request a metric for each pod once per period, at a random phase. Return the age of each result in seconds."""
+    info = parse_path(f"/apis/custom.metrics.k8s.io/v1beta2/namespaces/default/pods/*/{metric}", ("custom",))
+    ages_s = []
+
+    async def sync(pod: Pod) -> None:
+        await asyncio.sleep(rng.uniform(0, PERIOD_S))
+        for _ in range(PERIODS):
+            body = json.loads(await provider.get(info, {"labelSelector": f"app={pod.labels['app']}"}))
+            (item,) = body["items"]
+            assert item["describedObject"]["name"] == pod.name
+            ages_s.append(asyncio.get_running_loop().time() - quantity.milli(item["value"]) / 1000)
+            await asyncio.sleep(PERIOD_S)
+
+    await asyncio.gather(*map(sync, PODS))
+    return ages_s
+
+
+@pytest.mark.parametrize("metric", ["by_rule", "by_query"])
+def test_fifty_hpas_send_a_tenth_of_the_adapter_s_queries(metric: str) -> None:
+    async def main() -> None:
+        async with open_provider(lambda: 0.01, sample_times=False) as (provider, fake):
+            ages_s = await sync_all(provider, metric, random.Random(1))  # noqa: S311
+        assert len(fake.queries) <= len(ages_s) / 10  # prometheus-adapter sends one query for each request.
+        assert max(ages_s) <= 5
+
+    run_in_virtual_time(main)
+
+
+@pytest.mark.parametrize("metric", ["by_rule", "by_query"])
+def test_slow_lookup_of_sample_times_does_not_age_a_reused_result(metric: str) -> None:
+    async def main() -> None:
+        rng = random.Random(2)  # noqa: S311
+        async with open_provider(lambda: rng.uniform(0, 2), sample_times=True) as (provider, _):
+            assert max(await sync_all(provider, metric, rng)) <= 5
+
+    run_in_virtual_time(main)
