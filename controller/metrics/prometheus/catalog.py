@@ -105,7 +105,8 @@ class Catalog:
         self._in_flight: dict[MetricKey, asyncio.Task[Lookup]] = {}
         self._tasks: set[asyncio.Task[Lookup]] = set()
         self._hints: TTLCache[tuple[str, bool], str] = TTLCache(_HINTS_MAX, 60, self._time_s)
-        self._mappings: tuple[ResourceNames | None, dict[int, LabelMapping]] = None, {}
+        self._mapped_names: ResourceNames | None = None
+        self._mappings: dict[int, LabelMapping] = {}
 
     @property
     def start_s(self) -> float:
@@ -137,16 +138,17 @@ class Catalog:
 
     def get_mapping(self, rule: DiscoveryRule, names: ResourceNames) -> LabelMapping:
         """Return a rule's label mapping. Raise PrometheusError if it is invalid."""
-        if self._mappings[0] is not names:
-            self._mappings = names, {}
-        mappings = self._mappings[1]
-        try:
-            if id(rule) not in mappings:
-                mappings[id(rule)] = LabelMapping(rule.mapping, names)
-        except MappingError as error:
-            message = f"the rule at line {rule.line} cannot be used: {error}"
-            raise PrometheusError(message, f"rule {rule.line}") from error
-        return mappings[id(rule)]
+        if names is not self._mapped_names:
+            self._mapped_names = names
+            self._mappings.clear()
+
+        if id(rule) not in self._mappings:
+            try:
+                self._mappings[id(rule)] = LabelMapping(rule.mapping, names)
+            except MappingError as error:
+                message = f"the rule at line {rule.line} cannot be used: {error}"
+                raise PrometheusError(message, f"rule {rule.line}") from error
+        return self._mappings[id(rule)]
 
     def explain_missing(self, metric: str, *, is_external: bool) -> str:
         """Return what the rules alone say about a metric that was not found, as a suffix in parentheses, or ""."""
@@ -157,9 +159,8 @@ class Catalog:
         return self._hints.get(key, "")
 
     def _find_hints(self, metric: str, *, is_external: bool) -> Iterator[str]:
-        own = self.rules.custom
-        other = self.rules.external
-        own, other = (other, own) if is_external else (own, other)
+        own = self.rules.external if is_external else self.rules.custom
+        other = self.rules.custom if is_external else self.rules.external
         named = {name: rule for rule in own if rule.series_name and (name := rule.metric_name(rule.series_name))}
         if metric in named:
             yield f"the rule at line {named[metric].line} finds no series for it"
@@ -182,7 +183,8 @@ class Catalog:
 
         task = self._in_flight.get(key)
         if task is None or is_backlogged(task):
-            task = self._in_flight[key] = asyncio.create_task(self._refresh(key))
+            task = asyncio.create_task(self._refresh(key))
+            self._in_flight[key] = task
             self._tasks.add(task)
             task.add_done_callback(finish)
         return task
@@ -193,6 +195,7 @@ class Catalog:
         errors = list[PrometheusError]()
         candidates = list(self._find_candidates(key, names, errors))
         found = await self._find_definitions(key, candidates, errors)
+
         has_fallback = ("custom" if key.resource else "external") in self.with_fallback
         if not (found or errors or has_fallback):
             # A rule that names its series may read other series, so prometheus-adapter's wider lookup still applies.
@@ -202,20 +205,20 @@ class Catalog:
                 if item.rule.series_name
             ]
             found = await self._find_definitions(key, [item for item in anywhere if item not in candidates], errors)
+
+        definition = _choose_definition(found)
         previous = self._lookups.get(key)
-        definition = None
-        if found:
-            shadowed = dict.fromkeys(item.series for item in found if item.series != found[0].series)
-            definition = msgspec.structs.replace(found[0], shadowed=tuple(shadowed)[:_CANDIDATES_MAX])
         for error in errors:
             self.logger.report("failed to look up a metric", str(error), error.cause, namespace=key.namespace)
         if errors and previous is not None:
             definition = previous.definition or definition
         elif errors and definition is None:
             raise errors[0]
+
         was_found = definition is not None or (previous is not None and previous.was_found)
         ttl_s = min(RETRY_S, self.relist_s) if errors else self.relist_s
-        lookup = self._lookups[key] = Lookup(definition, was_found, self._time_s() + ttl_s)
+        lookup = Lookup(definition, was_found, self._time_s() + ttl_s)
+        self._lookups[key] = lookup
         return lookup
 
     def _find_candidates(
@@ -291,6 +294,14 @@ class Catalog:
             if rule.metric_name(name) == metric:
                 found.append(name)
         return sorted(found, reverse=True)[:_CANDIDATES_MAX]
+
+
+def _choose_definition(found: Sequence[MetricDefinition]) -> MetricDefinition | None:
+    """Return the first definition, with the names of the other series that it shadows."""
+    if not found:
+        return None
+    shadowed = dict.fromkeys(item.series for item in found if item.series != found[0].series)
+    return msgspec.structs.replace(found[0], shadowed=tuple(shadowed)[:_CANDIDATES_MAX])
 
 
 def _reads_own_namespace(rule: DiscoveryRule, label: str) -> bool:

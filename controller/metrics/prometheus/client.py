@@ -72,10 +72,8 @@ class PrometheusMetricsClient:
         except (PrometheusError, ApiError, selectors.SelectorError) as error:
             cause = error.cause if isinstance(error, PrometheusError) else str(error)
             self._runner.logger.report(READ_FAILED, str(error), cause, namespace=query.namespace)
-            is_lookup = isinstance(error, _LookupError)
-            is_down = isinstance(error, PrometheusError) and cause in ("timeout", "transport", "tls")
-            kind: FailureKind = "not-found" if cause == "gone" else "unavailable" if is_down or is_lookup else ""
-            return ReadFailure(str(error), kind=kind, lookup_error=str(error) if is_lookup else "")
+            lookup_error = str(error) if isinstance(error, _LookupError) else ""
+            return ReadFailure(str(error), kind=_classify_failure(error), lookup_error=lookup_error)
 
     async def _dispatch(self, query: MetricQuery) -> MetricResult:
         if isinstance(query, ResourceQuery):
@@ -83,29 +81,46 @@ class PrometheusMetricsClient:
         found = await self._find_rule(query)
         if isinstance(found, MetricNotFound):
             return MetricNotFound(found.message, lookup_error=found.message)
+
         definition, resource, name = found
-        matchers = _build_matchers(definition, query)
-        line = definition.rule.line
         if resource is None:
-            if (reading := build_external_reading(*await self._run_rule(definition, matchers, (), ()))) is None:
-                raise _build_result_error(line, f"NaN or infinity for a series of {query.metric.name}", "number")
-            return reading
-        names = [name]
+            return await self._read_external(query, definition)
         if isinstance(query, PodsQuery):
-            names = [pod.name for pod in self._pods(query.namespace, query.selector)]
+            return await self._read_pods(query, definition)
+        return await self._read_object(query, definition, resource, name)
+
+    async def _read_external(self, query: NamedQuery, definition: MetricDefinition) -> MetricResult:
+        vector, times = await self._run_rule(definition, _build_matchers(definition, query), (), ())
+        reading = build_external_reading(vector, times)
+        if reading is None:
+            problem = f"NaN or infinity for a series of {query.metric.name}"
+            raise _build_result_error(definition.rule.line, problem, "number")
+        return reading
+
+    async def _read_pods(self, query: PodsQuery, definition: MetricDefinition) -> MetricResult:
+        matchers = _build_matchers(definition, query)
+        names = [pod.name for pod in self._pods(query.namespace, query.selector)]
         if not names:
             raise PrometheusError("no pod matches the selector")
-        uses_times = isinstance(query, PodsQuery) and query.uses_times
-        points, times = await self._query_objects(definition, matchers, resource, names, uses_times=uses_times)
+
+        points, times = await self._query_objects(definition, matchers, PODS, names, uses_times=query.uses_times)
         if points and all(point.value_milli is None for point in points.values()):
-            subject = "all pods" if isinstance(query, PodsQuery) else f"{resource} {name}"
-            raise _build_result_error(line, f"NaN or infinity for {subject}", "number")
-        if isinstance(query, PodsQuery):
-            return build_pods_reading(points, times)
-        if (point := points.get(name)) is None:
+            raise _build_result_error(definition.rule.line, "NaN or infinity for all pods", "number")
+        return build_pods_reading(points, times)
+
+    async def _read_object(
+        self, query: NamedQuery, definition: MetricDefinition, resource: GroupResource, name: str
+    ) -> MetricResult:
+        matchers = _build_matchers(definition, query)
+        points, times = await self._query_objects(definition, matchers, resource, [name], uses_times=False)
+
+        point = points.get(name)
+        if point is None:
             message = f"{self._server.name} has no current value of {query.metric.name} for {resource} {name}"
             raise PrometheusError(message)
-        return ObjectReading(point.value_milli or 0, times.lookup(point.labels, point.at_ns))
+        if point.value_milli is None:
+            raise _build_result_error(definition.rule.line, f"NaN or infinity for {resource} {name}", "number")
+        return ObjectReading(point.value_milli, times.lookup(point.labels, point.at_ns))
 
     async def render_rule(self, query: NamedQuery, pod_pattern: str) -> ScopedQuery | None:
         """Return the query for a metric's history, or None if no rule provides it. Raise PrometheusError on failure."""
@@ -146,18 +161,20 @@ class PrometheusMetricsClient:
         is_external = isinstance(query, ExternalQuery)
         rules = self.catalog.rules.external if is_external else self.catalog.rules.custom
         has_fallback = ("external" if is_external else "custom") in self.catalog.with_fallback
-        resource = PODS if isinstance(query, PodsQuery) else None
-        name = ""
         if has_fallback and not any(rule.may_provide(metric) for rule in rules):
             # The next source must work even if API discovery has never succeeded.
             hint = self.catalog.explain_missing(metric, is_external=is_external)
             return MetricNotFound(f"no rule for {self._server.name} provides the metric {metric}{hint}")
+
+        resource = PODS if isinstance(query, PodsQuery) else None
+        name = ""
         if isinstance(query, ObjectQuery):
             try:
                 found, name = await resolve_object(self._discovery, query)
             except ValueError as error:
                 raise QueryError(str(error)) from error
             resource = GroupResource(found.group, found.plural)
+
         description = f"the external metric {metric}" if is_external else f"the metric {metric} for {resource}"
         try:
             lookup = await self.catalog.find(MetricKey(query.namespace, resource, metric))
@@ -165,6 +182,7 @@ class PrometheusMetricsClient:
             raise _LookupError(f"cannot look up {description}: {error}", error.cause) from error
         if lookup.definition is not None:
             return lookup.definition, resource, name
+
         hint = self.catalog.explain_missing(metric, is_external=is_external)
         if has_fallback and lookup.was_found:
             raise _LookupError(f"{self._server.name} no longer has series for {description}{hint}", "gone")
@@ -230,6 +248,15 @@ class PrometheusMetricsClient:
         return vector, times
 
 
+def _classify_failure(error: Exception) -> FailureKind:
+    if not isinstance(error, PrometheusError):
+        return ""
+    if error.cause == "gone":
+        return "not-found"
+    is_down = error.cause in ("timeout", "transport", "tls")
+    return "unavailable" if is_down or isinstance(error, _LookupError) else ""
+
+
 def render_history_query(
     definition: MetricDefinition, resource: GroupResource | None, name: str, query: NamedQuery, pod_pattern: str
 ) -> ScopedQuery:
@@ -285,6 +312,7 @@ async def read_usage(
     for rule, found, other in ((rules.cpu, cpu, memory), (rules.memory, memory, cpu)):
         if other and not found:
             raise _build_result_error(rule.line, "no data for any pod; usage needs both cpu and memory", "empty")
+
     measured = [pod for pod in sorted(pods) if pod in cpu and pod in memory]
     times = {pod: oldest([at_ns for _, at_ns in (*cpu[pod].values(), *memory[pod].values())]) for pod in measured}
     items = [
@@ -313,6 +341,7 @@ async def _query_points(
     with attribute_to_rule(rule.line):
         query = matchers.render(rule.template, "", labels)
     vector, times = await run_query(query, pods)
+
     found: dict[str, dict[str, _TimedPoint]] = {}
     for point in vector.points:
         containers = found.setdefault(point.labels.get(label, ""), {})

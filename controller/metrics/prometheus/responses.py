@@ -191,17 +191,17 @@ def decode_samples(status: int, body: bytes) -> list[tuple[dict[str, str], list[
             items = [_MatrixElement([_SCALAR.decode(result.result)])]
         else:
             items = msgspec.json.decode(result.result, type=list[_MatrixElement])
-        return [
-            (
-                {label: value for label, value in item.metric.items() if label != "__name__"},
-                [
-                    (at_s, float(text))
-                    for at_s, text in filter(None, (*item.values, item.value))
-                    if math.isfinite(float(text))
-                ],
-            )
-            for item in items
-        ]
+        return [(_drop_name(item.metric), _list_finite_samples(item)) for item in items]
+
+
+def _drop_name(labels: Mapping[str, str]) -> dict[str, str]:
+    return {label: value for label, value in labels.items() if label != "__name__"}
+
+
+def _list_finite_samples(item: _MatrixElement) -> list[tuple[float, float]]:
+    pairs = item.values if item.value is None else [*item.values, item.value]
+    samples = [(at_s, float(text)) for at_s, text in pairs]
+    return [(at_s, value) for at_s, value in samples if math.isfinite(value)]
 
 
 def decode_types(status: int, body: bytes) -> set[str]:

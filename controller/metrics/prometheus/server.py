@@ -86,9 +86,14 @@ class PrometheusServer:
         """
         scope = query.scope
         permit = self._queries.permit((query.text, scope.namespace), scope.rule_line)
+        params = {"query": query.text}
+        bytes_max = QUERY_BYTES_MAX
+        # Configured queries get the limits of annotations too, because tenants write the series that they read.
         is_annotation = scope.rule_line is None and scope != UNRESTRICTED
-        bytes_max = ANNOTATION_BYTES_MAX if is_annotation else QUERY_BYTES_MAX
-        params = {"query": query.text} | ({"timeout": ANNOTATION_TIMEOUT} if is_annotation else {})
+        if is_annotation:
+            params["timeout"] = ANNOTATION_TIMEOUT
+            bytes_max = ANNOTATION_BYTES_MAX
+
         with enforce_scope(query):
             status, body = await self._request("query", params, bytes_max, permit, paced=is_annotation)
             decode = partial(decode_vector, status, body, query.labels, nan_as_zero=self._settings.nan_as_zero)
@@ -148,9 +153,11 @@ class PrometheusServer:
         for name in dict.fromkeys((series, re.sub("_(total|count|sum|bucket)$", "", series))):
             permit = self._listings.permit(name)
             types = decode_types(*await self._request("metadata", {"metric": name}, _DECODED_ON_LOOP_MAX, permit))
-            if types:
-                counters = {"counter"} if name == series else {"counter", "histogram", "summary"}
-                return "counter" if types <= counters else "gauge" if types == {"gauge"} and name == series else ""
+            if not types:
+                continue
+            if name != series:
+                return "counter" if types <= {"counter", "histogram", "summary"} else ""
+            return types.pop() if types in ({"counter"}, {"gauge"}) else ""
         return ""
 
     async def close(self) -> None:

@@ -228,20 +228,24 @@ class _Parser:
         else_body: list[Any] = []
         if closing is not None and closing.keyword == "else":
             self._scope = else_scope
-            if not closing.text:
-                else_body, closing = self._body()
-            elif (inner := _action(closing.text, closing.line)).keyword == action.keyword == "if":
-                # One `end` closes the whole chain, and the innermost block consumes it.
-                else_body = [self._block(inner)]
-                closing = Action("end", "", self._line)
-            else:
-                raise self._error(f"'else {closing.text}' is not supported")
+            else_body, closing = self._else_branch(action, closing)
+
         if closing is None:
             raise TemplateError(f"{action.keyword} has no end", action.line)
         if closing.keyword == "else" or closing.text:
             raise self._error(f"{closing.keyword} without if, range or with")
         self._scope = outer_scope
         return Block(action.keyword, pipeline, body, else_body)
+
+    def _else_branch(self, opening: Action, action: Action) -> tuple[list[Any], Action | None]:
+        """Consume the nodes after an `else`. Return them with the action that closes them, like `_body`."""
+        if not action.text:
+            return self._body()
+        inner = _action(action.text, action.line)
+        if not inner.keyword == opening.keyword == "if":
+            raise self._error(f"'else {action.text}' is not supported")
+        # One `end` closes the whole chain, and the innermost block consumes it.
+        return [self._block(inner)], Action("end", "", self._line)
 
     def _pipeline(self, action: Action) -> Pipeline:
         tokens = tokenize(action)

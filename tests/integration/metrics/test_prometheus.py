@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from structlog.testing import capture_logs
 
 from controller.api import selectors
 from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, ResourceReading
@@ -444,3 +445,17 @@ def test_invalid_settings_are_rejected(settings: ServerSettings, part: str) -> N
 )
 def test_valid_settings_are_accepted(settings: ServerSettings) -> None:
     check_settings(settings)
+
+
+@pytest.mark.parametrize("content", ["s3cret", "s3cret\nsecond line"])
+async def test_token_appears_in_no_failure_or_log(tmp_path: Path, content: str) -> None:
+    (tmp_path / "token").write_text(content)
+    async with fake_prometheus() as fake:
+        fake.override = http_response(b"denied", status="401 Unauthorized")
+        settings = ServerSettings(fake.url, token_file=str(tmp_path / "token"), timeout_s=60)
+        with capture_logs() as logs:
+            async with open_rules_client(fake, tmp_path, server=settings) as source:
+                reading = await source.read(external_query("depth"))
+    assert isinstance(reading, ReadFailure)
+    assert logs
+    assert "s3cret" not in repr((reading, logs))

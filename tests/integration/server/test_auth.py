@@ -6,7 +6,8 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import aiohttp
 import pytest
@@ -16,7 +17,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from controller.kube.errors import ApiError, AuthError, TransportError
-from controller.kube.reviews import CACHE_SIZE, CACHE_TTL_S, DelegatingAuthorizer
+from controller.kube.reviews import CACHE_SIZE, CACHE_TTL_S, DelegatingAuthorizer, UserInfo
 from controller.manager.options import OptionsError, parse_options
 from controller.server.auth import RELOAD_INTERVAL_S, CertificateWatcher, require_authorization
 from controller.server.listener import BindError, HttpListener
@@ -259,3 +260,15 @@ def test_encrypted_key_is_rejected_without_prompting(tmp_path: Path) -> None:
 def test_secure_flag_and_cert_dir_require_each_other(flags: list[str], missing: str) -> None:
     with pytest.raises(OptionsError, match=missing):
         parse_options(*flags)
+
+
+async def test_revoked_access_ends_after_one_minute(monkeypatch: pytest.MonkeyPatch) -> None:
+    now_s = 0.0
+    authorizer = DelegatingAuthorizer(cast("Any", None), lambda: now_s)
+    monkeypatch.setattr(authorizer, "_review_access", AsyncMock(side_effect=[True, False]))
+    user = UserInfo("alice", "", [], {})
+    assert await authorizer.is_allowed(user, {})
+    now_s = 59
+    assert await authorizer.is_allowed(user, {})
+    now_s = 61
+    assert not await authorizer.is_allowed(user, {})

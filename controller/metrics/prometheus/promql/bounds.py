@@ -4,6 +4,7 @@ The check is a list of what is allowed. It names every function and aggregation 
 place where a string may stand. Prometheus limits the samples of a query, but not its series, labels or patterns.
 """
 
+import math
 from datetime import timedelta
 from typing import Final, NamedTuple
 
@@ -19,11 +20,14 @@ OFFSET_MAX: Final = timedelta(days=7)
 STEPS_MAX: Final = 720
 """The evaluations of the innermost subquery. Nested subqueries multiply."""
 
+SELECTOR_STEPS_MAX: Final = 2 * STEPS_MAX
+"""The evaluations of all selectors together. Prometheus may hold a sample of each series for each evaluation."""
+
 JOIN_STEPS_MAX: Final = 30
 """The evaluations of a join that copies labels. It can turn each series into a new series at every step."""
 
 ADDED_LABEL_BYTES_MAX: Final = 2048
-"""The bytes that a query may add to the labels of one series."""
+"""The bytes of labels that a query may add for each stored series."""
 
 STORED_VALUE_BYTES: Final = 128
 """The assumed size of a stored label value, each time that a query copies one."""
@@ -31,12 +35,14 @@ STORED_VALUE_BYTES: Final = 128
 PATTERNS_SIZE_MAX: Final = 10_000
 """The sum of `estimate_compiled_size` over the patterns of a query."""
 
+CAPTURING_PATTERN_SIZE_MAX: Final = 512
+"""The size of the pattern of label_replace. Capturing is slow, and the timeout does not interrupt the function."""
+
 STRING_BYTES_MAX: Final = {
     "label name": 128,
     "metric name": 255,
     "label value": 512,
     "pattern": 2000,
-    "pattern of label_replace": 256,  # Matching takes memory for each capturing group.
     "replacement": 256,
     "separator": 256,
 }
@@ -78,14 +84,22 @@ class _Window(NamedTuple):
 
 
 class _Labels(NamedTuple):
-    """The size of the labels of a node's result: its longest value, and all that the query has added to a series."""
+    """The size of the labels of a node's result.
+
+    Attributes:
+        value_bytes: The longest value.
+        added_bytes: What the query has added to one series.
+        copies: The most series that one stored series has become.
+    """
 
     value_bytes: int = STORED_VALUE_BYTES
     added_bytes: int = 0
+    copies: int = 1
 
     def add(self, name: str, value_bytes: int) -> "_Labels":
         """Return the size with one more label."""
-        return _Labels(max(self.value_bytes, value_bytes), self.added_bytes + len(name.encode()) + value_bytes)
+        added_bytes = self.added_bytes + len(name.encode()) + value_bytes
+        return _Labels(max(self.value_bytes, value_bytes), added_bytes, self.copies)
 
 
 def check_bounds(root: parsed.Expr, masked: Masked) -> None:
@@ -94,6 +108,11 @@ def check_bounds(root: parsed.Expr, masked: Masked) -> None:
     checker.check(root, _Window())
     if checker.selector_count > SELECTORS_MAX:
         raise PromqlError(f"the query has {checker.selector_count} selectors, the limit is {SELECTORS_MAX}")
+    if checker.selector_steps > SELECTOR_STEPS_MAX:
+        raise PromqlError(
+            f"the selectors are evaluated for {checker.selector_steps:.0f} steps in total, the limit is "
+            f"{SELECTOR_STEPS_MAX}; use a longer step"
+        )
 
 
 class _Checker:
@@ -103,6 +122,7 @@ class _Checker:
         self._masked = masked
         self._patterns_size = 0
         self.selector_count = 0
+        self.selector_steps = 0.0
 
     def check(self, node: parsed.Expr, window: _Window) -> _Labels:
         match node:
@@ -125,9 +145,10 @@ class _Checker:
             case _:
                 raise PromqlError("a string is allowed only in a matcher, label_replace or label_join")
 
-        if labels.added_bytes > ADDED_LABEL_BYTES_MAX:
+        added_bytes = labels.added_bytes * labels.copies
+        if added_bytes > ADDED_LABEL_BYTES_MAX:
             raise PromqlError(
-                f"the query can add {labels.added_bytes} bytes of labels to a series, the limit is "
+                f"the query can add {added_bytes} bytes of labels per series, the limit is "
                 f"{ADDED_LABEL_BYTES_MAX}; copy fewer label values"
             )
         return labels
@@ -135,13 +156,14 @@ class _Checker:
     def _check_selector(self, node: parsed.VectorSelector, window: _Window) -> _Labels:
         _add_offset(window, node)
         self.selector_count += 1
+        self.selector_steps += window.steps
 
         names = [node.name or ""]
         for matcher in node.matchers.matchers:
             label = self._check_label(matcher.name)
             value = self._masked.get_string(matcher.value)
             if matcher.op in _PATTERN_OPERATORS:
-                self._check_pattern(value, "pattern")
+                self._check_pattern(value)
             elif label == NAME and matcher.op == parsed.MatchOp.Equal:
                 names.append(value)
             else:
@@ -169,7 +191,9 @@ class _Checker:
                 f"a subquery around a join that copies labels has {window.steps:.0f} steps, the limit is "
                 f"{JOIN_STEPS_MAX}; use a longer step, or join outside the subquery"
             )
-        return _Labels(max(left.value_bytes, right.value_bytes), left.added_bytes + right.added_bytes)
+        largest = _find_largest([left, right])
+        copies = max(largest.copies, math.ceil(window.steps))
+        return _Labels(largest.value_bytes, left.added_bytes + right.added_bytes, copies)
 
     def _check_aggregation(self, node: parsed.AggregateExpr, window: _Window) -> _Labels:
         if str(node.op) not in AGGREGATIONS:
@@ -204,7 +228,12 @@ class _Checker:
         _check_string(target, "label name")
         _check_string(source, "label name")
         _check_string(replacement, "replacement")
-        self._check_pattern(pattern, "pattern of label_replace")
+        self._check_pattern(pattern)
+        if estimate_compiled_size(pattern) > CAPTURING_PATTERN_SIZE_MAX:
+            raise PromqlError(
+                f"the pattern of label_replace has more than {CAPTURING_PATTERN_SIZE_MAX} characters when its repeat "
+                "counts are written out; use + or * instead of a count"
+            )
         return labels.add(target, len(replacement.encode()) + replacement.count("$") * labels.value_bytes)
 
     def _check_label_join(self, node: parsed.Call, window: _Window) -> _Labels:
@@ -229,8 +258,8 @@ class _Checker:
         _check_string(label, "label name")
         return label
 
-    def _check_pattern(self, pattern: str, role: str) -> None:
-        _check_string(pattern, role)
+    def _check_pattern(self, pattern: str) -> None:
+        _check_string(pattern, "pattern")
         self._patterns_size += estimate_compiled_size(pattern)
         if self._patterns_size > PATTERNS_SIZE_MAX:
             raise PromqlError(
@@ -249,7 +278,8 @@ def _find_largest(operands: list[_Labels]) -> _Labels:
     """Return the size of a result whose series each come from one of the operands."""
     value_bytes = max((labels.value_bytes for labels in operands), default=STORED_VALUE_BYTES)
     added_bytes = max((labels.added_bytes for labels in operands), default=0)
-    return _Labels(value_bytes, added_bytes)
+    copies = max((labels.copies for labels in operands), default=1)
+    return _Labels(value_bytes, added_bytes, copies)
 
 
 def _list_matchers(node: parsed.Expr) -> list[parsed.Matcher]:

@@ -69,7 +69,8 @@ def mask(query: str) -> Masked:
     """Replace strings with placeholders and drop comments. Raises `PromqlError` for bad strings or huge queries."""
     parts: list[str] = []
     strings: list[str] = []
-    tokens = position = 0
+    tokens = 0
+    position = 0
     while position < len(query):
         token = _PART.match(query, position)
         if token is None:
@@ -77,13 +78,15 @@ def mask(query: str) -> Masked:
         position = token.end()
         kind = token.lastgroup
         text = token[0]
-        tokens += kind != "blank"
+        if kind != "blank":
+            tokens += 1
         if kind == "string":
             # The "=" keeps a placeholder from being a valid label name.
             parts.append(f'"={len(strings)}"')
             strings.append(unquote_string(text))
         else:
             parts.append(" " if kind == "blank" else text)
+
     if tokens > TOKENS_MAX:
         raise PromqlError(f"query too long: {tokens} tokens, the limit is {TOKENS_MAX}")
     masked = "".join(parts)

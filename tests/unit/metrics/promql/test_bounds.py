@@ -55,7 +55,7 @@ def test_nested_ranges_offsets_and_steps_accumulate(
     if range_min > 60 or offset_days > 7 or steps > 720.001:
         with pytest.raises(PromqlError, match=r"range|offset|steps"):
             restrict_to_namespace(query, "shop")
-    elif steps < 719.999:
+    elif steps < 719.999 and steps * (1 + query.count("up")) < 1439.999:
         restrict_to_namespace(query, "shop")
 
 
@@ -75,7 +75,7 @@ def test_nested_ranges_offsets_and_steps_accumulate(
         ('up{a!~"(?:a*a*a*a*a*a*){1000}"}', "repeat counts"),
         ("up{" + 'a=~".{1000}",' * 10 + "}", "repeat counts"),
         ('label_replace(up, "a", "", "a", "(..........){1000}")', "repeat counts"),
-        (f'label_replace(up, "a", "", "a", "{"(.?)" * 65}")', "pattern of label_replace has"),
+        (f'label_replace(up, "a", "", "a", "(?:{"(.?)" * 59}){{40}}")', "pattern of label_replace has"),
         (f'up{{a=~"{"a" * 2001}"}}', "pattern has"),
         ("up{a=~`\\pL`}", "Unicode classes"),
         ("up{a=~`(?si)[B-\\x{1E942}]`}", "ignores case"),
@@ -91,6 +91,11 @@ def test_nested_ranges_offsets_and_steps_accumulate(
         (f'{{"{LONG * 2}"}}', "metric name has"),
         ("absent((up{" + "".join(f'a{n}="{LONG * 3}",' for n in range(6)) + "}))", "bytes of labels"),
         ("last_over_time((up * on () group_left (a) topk(1, up))[1m:1s])", "join that copies labels"),
+        ("last_over_time((up + (up + up))[1m:100ms])", "steps in total"),
+        (
+            'label_join(last_over_time((up * on () group_left (a) up)[30s:1s]), "b", "", "a")',
+            "bytes of labels",
+        ),
         ("up @ 1000", "@ modifier"),
         ("rate(up[1m] @ 1000)", "@ modifier"),
         ("max_over_time(up[1m:] @ end())", "@ modifier"),
