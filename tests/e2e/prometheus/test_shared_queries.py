@@ -121,7 +121,7 @@ async def compare(server: PrometheusServer, rule: str, labels: Sequence[str]) ->
     )
     template, queries = Template(rule, QUERY_FIELDS), {}
     for pods in _WORKLOADS:
-        matchers = Matchers(Scope("shop", "namespace", 1, rule))
+        matchers = Matchers(Scope("shop", rule_line=1))
         matchers.add_objects("pod", pods)
         queries[pods] = matchers.render(template, "", labels)
     first = _WORKLOADS[0]

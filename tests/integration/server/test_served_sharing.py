@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from controller.api import quantity
 from controller.api.observed import Pod, PodRequests
 from controller.api.selectors import Selector
-from controller.metrics.options import ServerSettings, SourceSettings
+from controller.metrics.options import FAMILIES, ServerSettings, SourceSettings
 from controller.metrics.prometheus.rules import parse_rules
 from controller.metrics.registry import build_metrics_router
 from controller.server.metrics_api.provider import MetricsProvider
@@ -71,7 +71,7 @@ async def open_provider(
 
 async def sync_all(provider: MetricsProvider, metric: str, rng: random.Random) -> list[float]:
     """Request a metric for each pod once per period, at a random phase. Return the age of each result in seconds."""
-    info = parse_path(f"/apis/custom.metrics.k8s.io/v1beta2/namespaces/default/pods/*/{metric}", ("custom",))
+    info = parse_path(f"/apis/custom.metrics.k8s.io/v1beta2/namespaces/default/pods/*/{metric}", FAMILIES)
     ages_s = []
 
     async def sync(pod: Pod) -> None:
