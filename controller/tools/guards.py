@@ -5,7 +5,7 @@ are complete, and has no value otherwise. While a metric has no value, Kubernete
 never down (`computeReplicasForMetrics`), so a guard works under every HPA controller.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 from controller.api.spec import ExternalMetric, MetricSpec, ObjectMetric, PodsMetric
@@ -33,3 +33,11 @@ def find_guards(metrics: Sequence[MetricSpec]) -> dict[int, str]:
         for index, metric in enumerate(metrics)
         if isinstance(metric, ExternalMetric) and metric.metric.name in guarded_by_guard
     }
+
+
+def describe_closed_guard(metrics: Sequence[MetricSpec], failed: Collection[int]) -> str:
+    """Say why a scale-down is blocked if only guards are among the indexes of the `failed` metrics, or return ""."""
+    guards = find_guards(metrics)
+    if not failed or not guards.keys() >= set(failed):
+        return ""
+    return f"scale-down is blocked because the data of {guards[min(failed)]} is incomplete"

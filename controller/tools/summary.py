@@ -1,4 +1,7 @@
-"""Summaries of syncs, shared by `top`, the dashboard, charts and the lab."""
+"""The state of an HPA, which `explain`, `top`, `doctor` and the dashboard share.
+
+`summarize` takes it from a sync of hpa-controller, and `status.summarize_status` from the HPA's status.
+"""
 
 import math
 from collections.abc import Collection, Iterable, Mapping
@@ -10,7 +13,18 @@ from msgspec.structs import replace
 from controller.algorithm.details import PerPodDetails
 from controller.algorithm.record import SyncInputs, SyncRecord
 from controller.algorithm.replica_calculator.pods import get_pod_metrics, get_ready_pods_count
-from controller.algorithm.result import Decision, Effect, MetricFailure, Path, Proposal, Write, WriteFailed, Written
+from controller.algorithm.result import (
+    Decision,
+    Effect,
+    Evaluation,
+    MetricFailure,
+    Path,
+    Proposal,
+    Write,
+    WriteFailed,
+    Written,
+)
+from controller.api.extensions import Pause
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import (
     ExternalReading,
@@ -32,21 +46,24 @@ from controller.api.spec import (
     get_effective_target,
 )
 from controller.tools.formatting import format_amount, metric_name, resource_name
+from controller.tools.guards import build_guard_name, describe_closed_guard, find_guards
 from controller.util.timestamps import NANOSECONDS, format_rfc3339
 
 PATH: Final = "/top"
 NS_PER_MS: Final = 1_000_000
 TREND_SYNCS: Final = 40
 
-Limit = Literal["", "max", "min", "rate", "window", "paused", "failed", "error", "extension"]
+Limit = Literal["", "max", "min", "rate", "window", "paused", "guard", "failed", "error", "extension"]
 """The constraint on the replica count, or the reason no count was computed. Empty if unconstrained."""
 
-_LIMITS: Final[dict[str, Limit]] = {
+LIMITS: Final[dict[str, Limit]] = {
     "TooManyReplicas": "max",
     "TooFewReplicas": "min",
     "ScaleUpLimit": "rate",
     "ScaleDownLimit": "rate",
 }
+"""The limit for each reason of the ScalingLimited condition."""
+
 _PATHS: Final[dict[Path, Limit]] = {
     Path.SCALE_UNREADABLE: "error",
     Path.SELECTOR_REFUSED: "error",
@@ -65,6 +82,11 @@ class MetricValue(msgspec.Struct, frozen=True, gc=False):
     value: float | None = None
     target: float | None = None
 
+    @property
+    def ratio(self) -> float:
+        """The value divided by the target, or 0 if the metric failed."""
+        return (self.value or 0) / (self.target or 1)
+
     def format(self, amount: float) -> str:
         """Format an amount of this metric, such as `74%` or `250m`."""
         return f"{amount:.10g}%" if self.unit == "%" else format_amount(round(amount * 1000), self.unit)
@@ -75,6 +97,7 @@ class Point(msgspec.Struct, frozen=True, rename="camel", gc=False):
 
     Attributes:
         at_ms: Unix time in milliseconds.
+        metrics: The values of all metrics except guards.
         floor: The highest minimum set by an extension, such as a schedule or a prediction.
         revisions: The template hashes of the pods. A new hash indicates a rollout.
         extensions: The names of the active extensions, such as `pause`.
@@ -102,8 +125,8 @@ class Point(msgspec.Struct, frozen=True, rename="camel", gc=False):
         return self.current if self.scaled_to is None else self.scaled_to
 
 
-class SyncSummary(msgspec.Struct, frozen=True, gc=False):
-    """A compact record of an HPA's last sync.
+class HpaState(msgspec.Struct, frozen=True, gc=False):
+    """What an HPA's controller decided at its last sync, and why.
 
     Attributes:
         trend: The replica counts after the last `TREND_SYNCS` syncs, oldest first.
@@ -113,6 +136,7 @@ class SyncSummary(msgspec.Struct, frozen=True, gc=False):
         data_age_s: The age of that metric's oldest sample.
         not_written: The reason that writes were blocked, or "".
         safeguards: The enabled safeguards, from the HPA's annotation or the controller's default.
+        cause: The error without its wrappers, or else the reason that a guard blocks a scale-down, or "".
     """
 
     at_ns: int
@@ -134,7 +158,7 @@ class Row(msgspec.Struct, frozen=True, rename="camel"):
     """The state of one HPA. Unknown fields are None or empty, for example before the first sync.
 
     `twin` is True if a second hpa-controller installation also scales this HPA. `cause` is the error of the first
-    failed metric, without the wrappers that `error` has.
+    failed metric, without the wrappers that `error` has, or the reason that a guard blocks a scale-down.
     """
 
     namespace: str
@@ -188,7 +212,7 @@ class SummaryStore:
     """Sync observer and HPA event handler that keeps a summary of each HPA's last sync."""
 
     def __init__(self) -> None:
-        self._summaries: dict[str, SyncSummary] = {}
+        self._summaries: dict[str, HpaState] = {}
 
     def __call__(self, sync: SyncRecord) -> None:
         """Replace the summary of the synced HPA."""
@@ -200,40 +224,44 @@ class SummaryStore:
         if old is not None and not old.same_uid(new):
             self._summaries.pop(old.key, None)
 
-    def get(self, key: str) -> SyncSummary | None:
+    def get(self, key: str) -> HpaState | None:
         """Return the summary for `namespace/name`, or None before the first sync."""
         return self._summaries.get(key)
 
 
-def summarize(sync: SyncRecord, previous: SyncSummary | None = None) -> SyncSummary:
-    """Summarize a sync, continuing the trend of the HPA's previous summary."""
+def summarize(sync: SyncRecord, previous: HpaState | None = None) -> HpaState:
+    """Summarize a sync, continuing the trend of the HPA's previous state."""
+    hpa = sync.inputs.autoscaler
     decision = sync.decision
     wall_ns = sync.now.wall_ns
-    point = build_point(wall_ns, sync.autoscaler.spec, sync.observation.pods, decision, sync.write)
-    index = find_deciding_metric(decision)
+    point = build_point(wall_ns, hpa.spec, sync.observation.pods, decision, sync.write)
+    closed_guard = find_closed_guard(hpa.spec, decision)
+
+    index = _find_highest_proposal(decision) if closed_guard else find_deciding_metric(decision)
     metric = None
     ratio = None
     ages_s = None
     if index is not None and decision.evaluation and isinstance(result := decision.evaluation.results[index], Proposal):
-        metric = point.metrics[index]
+        metric = get_metric_value(hpa.spec.all_metrics[index], result)
         details = result.details
         ratio = (details.refilled or details.usage).ratio if isinstance(details, PerPodDetails) else details.ratio
         ages_s = sample_ages_s(sync.observation.readings[index], wall_ns)
+
     trend = previous.trend if previous else ()
-    return SyncSummary(
+    return HpaState(
         at_ns=wall_ns,
         point=point,
         trend=trend if point.replicas is None else (*trend[1 - TREND_SYNCS :], point.replicas),
         gap_s=(wall_ns - previous.at_ns) / NANOSECONDS if previous else 0.0,
         metric=metric,
         ratio=ratio,
-        limited_by=limited_by(decision, sync.inputs.autoscaler.replicas_min),
+        limited_by="error" if isinstance(sync.write, WriteFailed) else find_limit(hpa, decision),
         last_scale_ns=sync.result.status.last_scale_ns,
         data_age_s=ages_s[1] if ages_s else None,
-        error=decision.error or "",
-        cause=find_error(decision, None),
+        error=point.error,
+        cause=find_error(decision, sync.write) if point.error else closed_guard,
         not_written=sync.blocked.reason if sync.blocked else "",
-        safeguards=sync.inputs.autoscaler.safeguards,
+        safeguards=hpa.safeguards,
     )
 
 
@@ -242,6 +270,9 @@ def build_point(wall_ns: int, spec: Spec, pods: tuple[Pod, ...], decision: Decis
     evaluation = decision.evaluation
     tolerance = evaluation.tolerance if evaluation else None
     hashes = {pod.labels.get("pod-template-hash") or pod.labels.get("controller-revision-hash", "") for pod in pods}
+    values = map(get_metric_value, spec.all_metrics, evaluation.results if evaluation else ())
+    guards = find_guards(spec.metrics)
+    error = "" if find_closed_guard(spec, decision) else decision.error or ""
     return Point(
         at_ms=wall_ns // NS_PER_MS,
         current=decision.replicas,
@@ -249,10 +280,10 @@ def build_point(wall_ns: int, spec: Spec, pods: tuple[Pod, ...], decision: Decis
         ready=get_ready_pods_count(pods) if pods or evaluation else None,
         scaled_to=decision.desired if isinstance(write, Written) else None,
         floor=max((effect.floor for effect in decision.effects if effect.floor is not None), default=None),
-        metrics=tuple(map(get_metric_value, spec.all_metrics, evaluation.results)) if evaluation else (),
+        metrics=tuple(value for index, value in enumerate(values) if index not in guards),
         tolerance=Tolerance(clamp_tolerance(tolerance.down), clamp_tolerance(tolerance.up)) if tolerance else None,
         revisions=tuple(hashes),
-        error=write.message if isinstance(write, WriteFailed) else decision.error or "",
+        error=write.message if isinstance(write, WriteFailed) else error,
         extensions=tuple(effect.name for effect in decision.effects),
         observed_floor=next(
             (item.observed_floor for item in decision.effects if item.observed_floor is not None), None
@@ -289,7 +320,29 @@ def find_deciding_metric(decision: Decision) -> int | None:
         for index, result in enumerate(evaluation.results)
         if isinstance(result, Proposal) and result.name == evaluation.name
     }
-    return max(named, key=named.__getitem__, default=None)
+    deciding = max(named, key=named.__getitem__, default=None)
+    # If every metric asks for zero replicas, upstream names the last one. That may be a guard, which measures no load.
+    return _find_highest_proposal(decision) if deciding and _is_guard(evaluation, deciding) else deciding
+
+
+def _is_guard(evaluation: Evaluation, index: int) -> bool:
+    identifiers = [result.status.metric if isinstance(result, Proposal) else None for result in evaluation.results]
+    own = identifiers[index]
+    return own is not None and any(other and build_guard_name(other.name) == own.name for other in identifiers)
+
+
+def _find_highest_proposal(decision: Decision) -> int | None:
+    results = decision.evaluation.results if decision.evaluation else ()
+    proposed = {index: result.replicas for index, result in enumerate(results) if isinstance(result, Proposal)}
+    return max(proposed, key=proposed.__getitem__, default=None)
+
+
+def find_closed_guard(spec: Spec, decision: Decision) -> str:
+    """Say why a scale-down is blocked if only guards had no value in a sync, or return ""."""
+    if decision.evaluation is None or decision.error is None:
+        return ""
+    failed = [index for index, result in enumerate(decision.evaluation.results) if isinstance(result, MetricFailure)]
+    return describe_closed_guard(spec.metrics, failed)
 
 
 def sample_ages_s(reading: Reading, wall_ns: int) -> tuple[float, float] | None:
@@ -298,6 +351,24 @@ def sample_ages_s(reading: Reading, wall_ns: int) -> tuple[float, float] | None:
     if not stamps:
         return None
     return round((wall_ns - max(stamps)) / NANOSECONDS, 1), round((wall_ns - min(stamps)) / NANOSECONDS, 1)
+
+
+def find_limit(hpa: Autoscaler, decision: Decision) -> Limit:
+    """Return what holds the replica count: a guard, a pause or the result of `limited_by`."""
+    if decision.path is Path.UNDECIDED and find_closed_guard(hpa.spec, decision):
+        return "guard"
+    needed = decision.evaluation.replicas if decision.evaluation else None
+    is_paused = not decision.rescales and any(effect.name == "pause" for effect in decision.effects)
+    if is_paused and needed is not None and is_held_by_pause(hpa.spec.extensions.pause, decision.replicas or 0, needed):
+        return "paused"
+    return limited_by(decision, hpa.replicas_min)
+
+
+def is_held_by_pause(pause: Pause | None, replicas: int, needed: int) -> bool:
+    """Return whether an active pause holds the count. A one-way pause does if the metrics pull that way."""
+    if pause is None or pause.direction == "both":
+        return True
+    return needed > replicas if pause.direction == "up" else needed < replicas
 
 
 def limited_by(decision: Decision, replicas_min: int = 0) -> Limit:
@@ -310,10 +381,10 @@ def limited_by(decision: Decision, replicas_min: int = 0) -> Limit:
         return "extension"
     if decision.forbidden_window is not None:
         return "window"
-    if limit is not None and limit.reason in _LIMITS:
+    if limit is not None and limit.reason in LIMITS:
         # A limit that only trims what the window keeps is not what separates the count from the recommendation.
         needed, kept = (stabilization.desired, stabilization.stabilized) if stabilization else (0, 0)
-        return "window" if min(needed, kept) < limit.limited < max(needed, kept) else _LIMITS[limit.reason]
+        return "window" if min(needed, kept) < limit.limited < max(needed, kept) else LIMITS[limit.reason]
     if stabilization is not None and stabilization.stabilized != stabilization.desired:
         # After a restart, the window keeps the current count. At minReplicas, that is not what limits it.
         return "min" if stabilization.desired < stabilization.stabilized <= replicas_min else "window"
@@ -345,7 +416,7 @@ def find_disabled_direction(hpa: Autoscaler, decision: Decision) -> Literal["sca
 
 
 def build_rows(
-    snapshot: Iterable[tuple[HorizontalPodAutoscaler, SyncSummary | None]],
+    snapshot: Iterable[tuple[HorizontalPodAutoscaler, HpaState | None]],
     wall_ns: int,
     period_s: float,
     duplicates: Collection[str] = (),
@@ -356,7 +427,7 @@ def build_rows(
 
 
 def build_row(
-    hpa: HorizontalPodAutoscaler, summary: SyncSummary | None, wall_ns: int, period_s: float, *, twin: bool = False
+    hpa: HorizontalPodAutoscaler, summary: HpaState | None, wall_ns: int, period_s: float, *, twin: bool = False
 ) -> Row:
     """Build an HPA's row, with ages relative to `wall_ns`. `summary` is None before the first sync."""
     spec = hpa.spec

@@ -8,16 +8,15 @@ import threading
 import webbrowser
 from contextlib import AsyncExitStack
 from functools import partial
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
-from controller.cli.connection_flags import add_connection_flags, build_location
+from controller.cli.connection_flags import add_builtin_flags, add_connection_flags, build_location
 from controller.cli.hints import qualify_commands
 from controller.cli.output import print_error, print_lines
 from controller.tools.errors import EXIT_OK, UnreachableError, UsageError
 from controller.util.flags import int_between, namespace
 
 if TYPE_CHECKING:
-    from controller.manager.manager import Manager
     from controller.tools.dashboard.model import DataSource, Detail, DetailQuery, Overview, OverviewQuery
 
 USAGE: Final = "[-n NAMESPACE] [--port PORT] [FLAGS]"
@@ -33,12 +32,15 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         metavar="NAME",
         help="namespace to open; without an installed controller, no other namespace is read",
     )
-    scope.add_argument("-A", "--all-namespaces", action="store_true", help="show all namespaces (the default)")
+    scope.add_argument(
+        "-A", "--all-namespaces", action="store_true", help="show all namespaces (the default, if you may)"
+    )
     parser.add_argument(
         "--port", type=int_between(0, 65535), default=0, help="port on 127.0.0.1 (default: any free port)"
     )
     parser.add_argument("--no-browser", action="store_true", help="print the URL without opening a browser")
     add_connection_flags(parser)
+    add_builtin_flags(parser)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -67,7 +69,7 @@ async def _serve(args: argparse.Namespace) -> None:
 
     stop = asyncio.Event()
     async with AsyncExitStack() as stack:
-        source, shadow = await _connect(args, stack)
+        source = await _connect(args, stack)
         routes = build_dashboard_routes(_QualifiedSource(source, args))
         listener = HttpListener(f"127.0.0.1:{args.port}", protect_routes(routes), flag="--port")
         await listener.start()
@@ -80,16 +82,15 @@ async def _serve(args: argparse.Namespace) -> None:
         if not args.no_browser and sys.stdout.isatty():
             # The call blocks until some browsers exit.
             threading.Thread(target=webbrowser.open, args=(url,), daemon=True).start()
-        await (stop.wait() if shadow is None else shadow.run(stop))
+        await stop.wait()
 
 
-async def _connect(args: argparse.Namespace, stack: AsyncExitStack) -> "tuple[DataSource, Manager | None]":
-    """Return a source for the installed controller, or for a local shadow controller that the caller must run."""
-    from controller.manager.options import parse_options
-    from controller.manager.wiring import build_manager
-    from controller.tools.addon import Introspection
+async def _connect(args: argparse.Namespace, stack: AsyncExitStack) -> "DataSource":
+    """Return a source for the installed controller, or else for the HPAs' status."""
     from controller.tools.client.client import connect_cluster, connect_controller, describe_fallback
     from controller.tools.client.dashboard import RemoteSource
+    from controller.tools.client.local import LocalClient
+    from controller.tools.client.status_dashboard import StatusSource
 
     location = build_location(args)
     cluster = None if location.address else await stack.enter_async_context(connect_cluster(location))
@@ -99,13 +100,17 @@ async def _connect(args: argparse.Namespace, stack: AsyncExitStack) -> "tuple[Da
     except UnreachableError as error:
         if cluster is None:
             raise
-        reason = describe_fallback(error, location)
-        print_error(f"running a read-only shadow controller locally; hpa-controller was not queried: {reason}", EXIT_OK)
-        listeners = (f"--{name}-bind-address=0" for name in ("metrics", "health-probe", "introspection"))
-        options = parse_options("--shadow", f"--namespaces={args.namespace or ''}", *listeners)
-        manager = build_manager(options, cluster[0].config, Introspection)
-        return cast("Introspection", manager.addon).dashboard, manager
-    return remote, None
+        local = LocalClient(*cluster, describe_fallback(error, location), location.builtin_flags)
+    else:
+        return remote
+
+    source = StatusSource(local, args.namespace or "")
+    await source.check(fallback_namespace=local.namespace or "default")
+    note = local.note
+    if source.namespace and not args.namespace:
+        note += f"; showing namespace {source.namespace}, because you may not list all (select another with -n)"
+    print_error(f"note: {note}", EXIT_OK)
+    return source
 
 
 class _QualifiedSource:

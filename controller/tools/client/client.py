@@ -241,7 +241,7 @@ class FallbackReason(msgspec.Struct, frozen=True):
     """Why a command works without hpa-controller.
 
     Attributes:
-        reason: The reason, or "" if nothing suggests that hpa-controller was ever installed.
+        reason: The reason, or "" if nothing that the user may read suggests that hpa-controller was ever installed.
         is_absent: Whether hpa-controller is known not to run.
     """
 
@@ -257,7 +257,7 @@ def describe_fallback(error: UnreachableError, location: ControllerLocation) -> 
     if isinstance(error, NoControllerError):
         return FallbackReason(str(error) if error.has_lease else "", is_absent=not error.may_run_elsewhere)
     if isinstance(cause, AuthError):
-        return FallbackReason("you may not search the cluster for it; if it is installed, pass --lease-namespace")
+        return FallbackReason("")  # A user who may not look for the controller cannot act on any advice about it.
     return FallbackReason(str(error))
 
 

@@ -60,6 +60,7 @@ class ControllerStatus(msgspec.Struct, frozen=True, rename="camel"):
         role: A label such as `Leader`, `Standby`, `Shadow` or `Unreachable`.
         notes: The reasons that data is missing or stale.
         comparisons, agreements: The decisions compared with another controller, and the number that matched.
+        is_estimate: Whether the data comes from the HPAs' status, which is read at intervals, instead of every sync.
     """
 
     role: str
@@ -67,6 +68,7 @@ class ControllerStatus(msgspec.Struct, frozen=True, rename="camel"):
     notes: tuple[str, ...] = ()
     comparisons: int = 0
     agreements: int = 0
+    is_estimate: bool = False
 
 
 class HpaRow(msgspec.Struct, frozen=True, rename="camel"):

@@ -117,7 +117,9 @@ async def _serve_asset(request: web.Request) -> web.StreamResponse:
 
 def _list_events(detail: Detail) -> list[TimelineEvent]:
     """Return the history's entries with their reasons, and the events that only the points reveal, in time order."""
-    points_ms = {point.at_ms for point in detail.points[1:]}
+    # Points that were read at intervals miss rescales, which would then look like changes by another writer.
+    points = [] if any(item.is_estimate for item in detail.controllers) else detail.points
+    points_ms = {point.at_ms for point in points[1:]}
     events = [
         # The summary is shortened first, so that a long Event cannot hide the remark about its origin.
         TimelineEvent(
@@ -127,7 +129,7 @@ def _list_events(detail: Detail) -> list[TimelineEvent]:
         if item.kind != "gap" and (item.kind != "external" or item.at_ms not in points_ms)
     ]
     known = {(event.at_ms, event.kind) for event in events}
-    events += (event for event in find_events(detail.points) if (event.at_ms, event.kind) not in known)
+    events += (event for event in find_events(points) if (event.at_ms, event.kind) not in known)
     return sorted(events, key=lambda event: event.at_ms)
 
 

@@ -5,11 +5,10 @@ of one HPA shows a timeline, which is built by replaying the HPA's logged syncs.
 """
 
 import asyncio
-from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final, get_args
+from typing import Final
 
 from cachetools import LRUCache, TTLCache
 from msgspec.structs import replace
@@ -19,22 +18,17 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.informer.store import Store
 from controller.kube.rest.client import RestClient
 from controller.tools.dashboard.evidence import EvidenceCache
+from controller.tools.dashboard.index import HpaIndex
 from controller.tools.dashboard.model import (
-    FINDINGS_MAX,
     ControllerStatus,
     Detail,
     DetailQuery,
-    Health,
     HpaNotFoundError,
     HpaRow,
     Overview,
     OverviewQuery,
-    Sort,
 )
-from controller.tools.diagnosis.codes import Code
-from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.reader import ClusterReader
-from controller.tools.diagnosis.rules import diagnose
 from controller.tools.diagnosis.snapshot import DecidedSync, Snapshot, Workload
 from controller.tools.explain.history import select_decision
 from controller.tools.explain.response import LAST_MAX, Explanation
@@ -44,86 +38,61 @@ from controller.tools.introspection.routes.explain import build_report, replay_h
 from controller.tools.localtime import Moment, find_zone, format_local, parse_moment
 from controller.tools.summary import (
     NS_PER_MS,
+    HpaState,
     Point,
-    Row,
     SummaryStore,
-    SyncSummary,
     build_point,
-    build_row,
     build_rows,
 )
 from controller.util.timestamps import Now
 
-_SEVERITY: Final = get_args(Health)
-_STATES: Final[dict[str, tuple[Health, str]]] = {
-    "error": ("problem", "Cannot scale"),
-    "failed": ("problem", "Metrics failing"),
-    "max": ("warning", "At maximum"),
-    "paused": ("warning", "Paused"),
-    "min": ("ok", "At minimum"),
-    "rate": ("warning", "Rate limited"),
-    "extension": ("ok", "Set by extension"),
-    "window": ("ok", "Stabilizing"),
-}
-
-
-class HpaIndex:
-    """The findings, health and sort orders of all HPAs at one time. It can be built in any thread."""
-
-    def __init__(self, snapshot: Snapshot, rows: Sequence[Row], syncs: Sequence[CompressedSync]) -> None:
-        """Run `doctor`'s checks on all HPAs of the snapshot, and its rules about pods and samples on `syncs`."""
-        hpas = snapshot.hpas
-        self._hpas = {hpa.key: hpa for hpa in hpas}
-        self._rows = {f"{row.namespace}/{row.name}": row for row in rows}
-        self._ranks: dict[Sort, dict[str, float]] = {}
-        decided = {sync.hpa.key: sync for sync in (DecidedSync(sync.decode().inputs) for sync in syncs)}
-        findings = diagnose(replace(snapshot, rows=self._rows, syncs=decided))
-        # Shadow mode is not a fault of any HPA, and each explanation mentions it.
-        self.findings = [finding for finding in findings if finding.code != Code.SHADOW]
-        self.findings_by_key: dict[str, list[Finding]] = defaultdict(list)
-        for finding in self.findings:
-            for key in finding.keys:
-                self.findings_by_key[key].append(finding)
-        self.health = {key: get_state(row, self.findings_by_key.get(key, ()))[0] for key, row in self._rows.items()}
-        self.namespaces = sorted({hpa.namespace for hpa in hpas})
-        lags_s = sorted(row.lag_s or 0.0 for row in rows) or [0.0]
-        self.lag_s = lags_s[len(lags_s) * 99 // 100]
-
-    def get_ranks(self, sort: Sort) -> Mapping[str, float]:
-        """Return the sort value of each HPA key, in sorted order."""
-        if sort not in self._ranks:
-            self._ranks[sort] = {key: rank for rank, key in sorted((self._rank(key, sort), key) for key in self._rows)}
-        return self._ranks[sort]
-
-    def _rank(self, key: str, sort: Sort) -> float:
-        match sort:
-            case "state":
-                return _SEVERITY.index(self.health[key])
-            case "replicas":
-                return -(self._rows[key].replicas or 0)
-            case "usage":
-                return -(self._rows[key].ratio or 0)
-            case "scaled":
-                return -float(self._hpas[key].status.last_scale_ns or 0)
-            case "name":
-                return 0
-
-
-def get_state(row: Row, findings: Sequence[Finding]) -> tuple[Health, str]:
-    """Return an HPA's health and a label for its state. `findings` are sorted by severity."""
-    health, label = _STATES.get(row.limited_by, ("ok", "Steady"))
-    if row.synced_s is None and not row.error:
-        health = "pending"
-        label = "Not synced yet"
-    elif health == "ok" and row.desired is not None and row.replicas is not None and row.desired != row.replicas:
-        label = ("Would scale" if row.not_written else "Scaling") + (" up" if row.desired > row.replicas else " down")
-    if findings and health != "problem":
-        health = "problem" if findings[0].severity == "problem" else "warning"
-        label = f"Has {health}s" if label == "Steady" else label
-    return health, "Frozen" if row.not_written == "frozen" else label
-
-
 _MINUTE_MS: Final = 60_000
+
+
+def select_range(
+    detail: Detail, points: Sequence[Point], history: HpaHistory, query: DetailQuery, now_ms: int
+) -> Detail:
+    """Add the points and entries of the requested range to `detail`, and select the requested decision."""
+    syncs_ms = [point.at_ms for point in points]
+    times_ms = sorted({*syncs_ms, *(entry.at_ms for entry in history.notable)})
+    detail = replace(detail, coverage=history.describe_coverage())
+    if not times_ms:
+        return detail
+
+    # Events can be dated in the future, so the latest decision is the latest sync if there is one.
+    at_ms = latest_ms = (syncs_ms or times_ms)[-1]
+    selected_ms: int | None = latest_ms
+    if query.at:
+        try:
+            # Links hold exact milliseconds, which have any number of digits in an Event.
+            is_link = query.at in map(str, times_ms)
+            moment = Moment(int(query.at)) if is_link else parse_moment(query.at, now_ms, find_zone(query.tz))
+        except ValueError as error:
+            selected_ms = None
+            detail = replace(detail, problem=str(error))
+        else:
+            at_ms = moment.start_ms
+            selected_ms = select_decision(moment, history.notable, syncs_ms)
+
+    range_ms = query.minutes * _MINUTE_MS
+    start_ms = latest_ms - range_ms
+    if at_ms < start_ms:
+        start_ms = max(times_ms[0], at_ms - range_ms // 2)
+    position_ms = at_ms if selected_ms is None else selected_ms
+    detail = replace(
+        detail,
+        points=[point for point in points if start_ms <= point.at_ms <= start_ms + range_ms],
+        entries=history.list_notable(start_ms, start_ms + range_ms + 1),
+        start_ms=start_ms,
+        oldest_ms=times_ms[0],
+        selected_ms=selected_ms,
+        previous_ms=max((other_ms for other_ms in times_ms if other_ms < position_ms), default=None),
+        next_ms=min((other_ms for other_ms in times_ms if other_ms > position_ms), default=None),
+    )
+    if selected_ms is None:  # A link to an evicted sync must not show another decision.
+        missing = f"the history has no decision at {format_local(at_ms, find_zone(query.tz))}"
+        return replace(detail, problem=detail.problem or missing)
+    return replace(detail, selected=next((item for item in history.notable if item.at_ms == selected_ms), None))
 
 
 class Timeline:
@@ -137,47 +106,15 @@ class Timeline:
     def fill(self, detail: Detail, history: HpaHistory, query: DetailQuery, workload: Workload, now_ms: int) -> Detail:
         """Add the requested range and explanation to `detail`."""
         self._update(history.syncs)
-        syncs_ms = [point.at_ms for point in self._points]
-        times_ms = sorted({*syncs_ms, *(entry.at_ms for entry in history.notable)})
-        detail = replace(detail, coverage=history.describe_coverage())
-        if not times_ms:
+        detail = select_range(detail, self._points, history, query, now_ms)
+        if detail.selected_ms is None:
             return detail
-        # Events can be dated in the future, so the latest decision is the latest sync if there is one.
-        at_ms = latest_ms = (syncs_ms or times_ms)[-1]
-        selected_ms: int | None = latest_ms
-        if query.at:
-            try:
-                # Links hold exact milliseconds, which have any number of digits in an Event.
-                is_link = query.at in map(str, times_ms)
-                moment = Moment(int(query.at)) if is_link else parse_moment(query.at, now_ms, find_zone(query.tz))
-            except ValueError as error:
-                selected_ms = None
-                detail = replace(detail, problem=str(error))
-            else:
-                at_ms = moment.start_ms
-                selected_ms = select_decision(moment, history.notable, syncs_ms)
-        range_ms = query.minutes * _MINUTE_MS
-        start_ms = latest_ms - range_ms
-        if at_ms < start_ms:
-            start_ms = max(times_ms[0], at_ms - range_ms // 2)
-        position_ms = at_ms if selected_ms is None else selected_ms
-        detail = replace(
-            detail,
-            points=[point for point in self._points if start_ms <= point.at_ms <= start_ms + range_ms],
-            entries=history.list_notable(start_ms, start_ms + range_ms + 1),
-            start_ms=start_ms,
-            oldest_ms=times_ms[0],
-            selected_ms=selected_ms,
-            previous_ms=max((other_ms for other_ms in times_ms if other_ms < position_ms), default=None),
-            next_ms=min((other_ms for other_ms in times_ms if other_ms > position_ms), default=None),
-        )
-        if selected_ms is None:  # A link to an evicted sync must not show another decision.
-            missing = f"the history has no decision at {format_local(at_ms, find_zone(query.tz))}"
-            return replace(detail, problem=detail.problem or missing)
+
         # The target's present state and Events are no evidence for an earlier decision.
-        if explanation := self._explain(history, selected_ms, workload if selected_ms == latest_ms else Workload()):
-            return replace(detail, explanation=explanation)
-        return replace(detail, selected=next((item for item in history.notable if item.at_ms == selected_ms), None))
+        is_latest = bool(self._points) and detail.selected_ms == self._points[-1].at_ms
+        if explanation := self._explain(history, detail.selected_ms, workload if is_latest else Workload()):
+            return replace(detail, explanation=explanation, selected=None)
+        return detail
 
     def _update(self, syncs: Sequence[CompressedSync]) -> None:
         added = []
@@ -211,7 +148,7 @@ _WORKLOAD_TTL_S: Final = 60.0
 _WORKLOAD_TIMEOUT_S: Final = 2.0
 
 
-def _rank_suspect(last: SyncSummary | None) -> tuple[bool, ...]:
+def _rank_suspect(last: HpaState | None) -> tuple[bool, ...]:
     """Order the HPAs by the symptoms in their last sync: an error, the maximum, and then any movement."""
     if last is None:
         return ()
@@ -253,34 +190,14 @@ class LocalSource:
     async def get_overview(self, query: OverviewQuery) -> Overview:
         """Select a page with the shared index, and fill its rows with current values."""
         index = await self._get_index()
-        ranks = index.get_ranks(query.sort)
-        search = query.q.strip().lower()
-        findings = index.findings
-        keys = [key for key in ranks if search in key] if search else list(ranks)
-        if query.namespace:
-            prefix = f"{query.namespace}/"
-            keys = [key for key in keys if key.startswith(prefix)]
-        counts = Counter(map(index.health.__getitem__, keys))
-        if query.health:
-            keys = [key for key in keys if index.health[key] == query.health]
-        if query.order == "reverse":
-            keys.reverse()
-        if len(keys) < len(ranks):
-            selected = set(keys)
-            findings = [item for item in findings if not selected.isdisjoint(item.keys)]
-        page = map(self.autoscalers.get, keys[query.offset : query.offset + query.limit])
+
+        def build_row(key: str, rank: float) -> HpaRow | None:
+            hpa = self.autoscalers.get(key)
+            return None if hpa is None else self._build_row(hpa, index, rank)
+
         status = self.get_status()
-        return Overview(
-            controllers=[replace(status, notes=status.notes + self._notes)],
-            rows=[self._build_row(hpa, index, ranks[hpa.key]) for hpa in page if hpa is not None],
-            matching=len(keys),
-            counts=dict(counts),
-            namespaces=index.namespaces,
-            findings=[replace(item, hpas=item.hpas[:1]) for item in findings[:FINDINGS_MAX]],
-            findings_total=len(findings),
-            lag_s=index.lag_s,
-            now_ms=self.now().wall_ns // NS_PER_MS,
-        )
+        status = replace(status, notes=status.notes + self._notes)
+        return index.select(query, build_row, status, self.now().wall_ns // NS_PER_MS)
 
     async def get_detail(self, key: str, query: DetailQuery) -> Detail:
         """Return the timeline of an HPA, or raise `HpaNotFoundError`."""
@@ -317,7 +234,14 @@ class LocalSource:
 
             def build() -> HpaIndex:
                 rows = build_rows(snapshot, now.wall_ns, self.period_s, duplicates)
-                return HpaIndex(evidence, rows, syncs)
+                decided = [DecidedSync(sync.decode().inputs) for sync in syncs]
+                return HpaIndex(
+                    replace(
+                        evidence,
+                        rows={f"{row.namespace}/{row.name}": row for row in rows},
+                        syncs={sync.hpa.key: sync for sync in decided},
+                    )
+                )
 
             self._index = index = await asyncio.to_thread(build)
             self._notes = () if gathered else (_EVIDENCE_PENDING,)
@@ -325,26 +249,7 @@ class LocalSource:
             return index
 
     def _build_row(self, hpa: HorizontalPodAutoscaler, index: HpaIndex, rank: float = 0) -> HpaRow:
-        summary = self.summaries.get(hpa.key)
-        row = build_row(hpa, summary, self.now().wall_ns, self.period_s)
-        spec = hpa.spec
-        findings = index.findings_by_key.get(hpa.key, ())
-        scaled_ns = hpa.status.last_scale_ns
-        health, state = get_state(row, findings)
-        return HpaRow(
-            key=hpa.key,
-            target=f"{spec.target.kind} {spec.target.name}",
-            replicas_min=1 if spec.replicas_min is None else spec.replicas_min,
-            replicas_max=spec.replicas_max,
-            health=health,
-            state=state,
-            findings=tuple(dict.fromkeys(finding.code for finding in findings)),
-            latest=summary.point if summary else None,
-            trend=summary.trend if summary else (),
-            last_scale_ms=None if scaled_ns is None else scaled_ns // NS_PER_MS,
-            rank=rank,
-            safeguards=summary.safeguards if summary else (),
-        )
+        return index.build_row(hpa, self.summaries.get(hpa.key), self.now().wall_ns, self.period_s, rank)
 
     async def _get_events(self, hpa: HorizontalPodAutoscaler) -> tuple[list[PostedEvent], str]:
         if self.client is None:

@@ -207,16 +207,19 @@ def check_sample_ages(hpas: Hpas, rows: Mapping[str, Row]) -> Iterator[Finding]:
             yield Finding(Code.METRICS_STALE, text, "check the metrics source and its clock", about=hpa.key)
 
 
-def check_at_max(hpas: Hpas, now_ns: int, findings: Sequence[Finding]) -> Iterator[Finding]:
-    """Report HPAs that maxReplicas has limited for a long time, unless their recommendation is inflated."""
-    inflated = {finding.about for finding in findings if finding.code.inflates}
+def check_at_max(
+    hpas: Hpas, now_ns: int, findings: Sequence[Finding], rows: Mapping[str, Row] | None = None
+) -> Iterator[Finding]:
+    """Report HPAs that maxReplicas has limited for a long time, unless a higher maximum would not help."""
+    explained = {finding.about for finding in findings if finding.code.inflates}
+    explained |= {key for key, row in (rows or {}).items() if row.limited_by == "paused"}
     for hpa in hpas:
         limited = hpa.status.condition(conditions.SCALING_LIMITED)
         if limited is None or limited.status != "True" or limited.reason != "TooManyReplicas" or not limited.changed_ns:
             continue
         # lastTransitionTime does not change with the reason, so also consider the last scale time.
         since_ns = now_ns - max(limited.changed_ns, hpa.status.last_scale_ns or 0)
-        if hpa.status.replicas_current >= hpa.spec.replicas_max and since_ns >= _PINNED_NS and hpa.key not in inflated:
+        if hpa.status.replicas_current >= hpa.spec.replicas_max and since_ns >= _PINNED_NS and hpa.key not in explained:
             text = f"limited by maxReplicas {hpa.spec.replicas_max} for {format_duration(since_ns)}"
             remedy = "if more replicas lower the metric, raise maxReplicas"
             if any(has_value_target(metric) or resource_name(metric) == "memory" for metric in hpa.spec.metrics):
@@ -234,6 +237,7 @@ def check_inactive(
 ) -> Iterator[Finding]:
     """Report HPAs that cannot scale, or cannot scale down, for a reason that no other finding names."""
     explained = {finding.about for finding in findings if finding.severity == "problem" and not _is_later(finding)}
+    explained |= {finding.about for finding in findings if finding.code is Code.DATA_INCOMPLETE}
     without_api = {
         key for item in findings if item.code in (Code.API_MISSING, Code.API_UNAVAILABLE) for key in item.hpas
     }

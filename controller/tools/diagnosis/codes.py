@@ -104,6 +104,7 @@ class Code(StrEnum):
     PROMETHEUS_UNAVAILABLE = "prometheus-unavailable", Fix.DECISION, "metric"
     PROMETHEUS_NAN = "prometheus-nan", Fix.DECISION, "metric"
     PROMETHEUS_PODS_MISSING = "prometheus-pods-missing", Fix.TESTED, "metric"
+    DATA_INCOMPLETE = "data-incomplete", Fix.DECISION, "metric"
     SCALING_INACTIVE = "scaling-inactive", Fix.DECISION, "metric"
     METRIC_FAILING = "metric-failing", Fix.DECISION, "metric"
 
@@ -131,6 +132,7 @@ class Code(StrEnum):
     FOREIGN_WRITER = "foreign-writer", Fix.DECISION, "write"
     TWIN_WRITER = "twin-writer", Fix.DECISION, "write"
     FROZEN = "frozen", Fix.DECISION, "write"
+    PAUSED = "paused", Fix.DECISION, "write"
     SHADOW = "shadow", Fix.DECISION, "write"
     REPLICAS_SET = "replicas-set", Fix.TESTED, "write", Trait.WITHOUT_SPEC | Trait.OWN_REDIRECT
     NEVER_SYNCED = "never-synced", Fix.DECISION, "write"

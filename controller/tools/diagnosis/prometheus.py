@@ -21,6 +21,7 @@ from controller.tools.diagnosis.reports import get_field
 from controller.tools.diagnosis.snapshot import DecidedSync, Review
 from controller.tools.diagnosis.spec import ANNOTATIONS_PATH
 from controller.tools.formatting import describe_source, format_replicas, metric_name, resource_name
+from controller.tools.guards import find_guards
 from controller.util.timestamps import NANOSECONDS
 
 _FIRST_SAMPLE_NS: Final = 300 * NANOSECONDS
@@ -70,8 +71,12 @@ def check_query_annotation(hpa: Autoscaler, manifest: Mapping[str, Any]) -> Iter
 
 def check_readings(sync: DecidedSync) -> Iterator[Finding]:
     """Check the queries behind each metric that a sync evaluated."""
-    if sync.decision.evaluation is not None:
-        for index in range(min(len(sync.hpa.metrics), len(sync.inputs.observation.readings))):
+    if sync.decision.evaluation is None:
+        return
+    guards = find_guards(sync.hpa.metrics)
+    for index, reading in enumerate(sync.inputs.observation.readings[: len(sync.hpa.metrics)]):
+        # An empty result is how a guard blocks a scale-down.
+        if index not in guards or isinstance(reading, ReadFailure):
             yield from check_queries(sync.inputs, index)
 
 

@@ -151,6 +151,7 @@ class ClusterReader:
                 pods=pods,
                 warnings=tuple(warnings.get((namespace, (kind, name)), ())),
                 rescales=tuple(rescales.get((namespace, ("HorizontalPodAutoscaler", hpa.name)), ())),
+                hpa_warnings=tuple(warnings.get((namespace, ("HorizontalPodAutoscaler", hpa.name)), ())),
                 hpa_metadata=msgspec.json.decode(hpa.metadata),
             )
 

@@ -21,6 +21,7 @@ from msgspec.structs import asdict, replace
 
 from controller.tools.diagnosis import (
     cluster,
+    holds,
     metrics_apis,
     pods,
     prometheus,
@@ -89,6 +90,8 @@ HPA_RULES: Final = declare_rules(
     workload.check_other_writers,
     workload.check_other_adapters,
     pods.check_samples,
+    holds.check_guards,
+    holds.check_pause,
     writes.check_synced,
     writes.check_rejected,
     writes.check_reverted,

@@ -97,7 +97,8 @@ class Workload(msgspec.Struct, frozen=True, kw_only=True):
         scale_paths: The `subresources.scale` of a custom resource's CRD.
         faults: The conditions of the workload that report a fault.
         warnings: The Warning events of the workload, oldest first.
-        rescales, hpa_metadata: The SuccessfulRescale events and the metadata of the workload's HPA.
+        rescales, hpa_warnings, hpa_metadata: The SuccessfulRescale events, the Warning events and the metadata of the
+            workload's HPA.
     """
 
     exists: bool | None = None
@@ -119,6 +120,7 @@ class Workload(msgspec.Struct, frozen=True, kw_only=True):
     faults: tuple[str, ...] = ()
     warnings: tuple[PostedEvent, ...] = ()
     rescales: tuple[PostedEvent, ...] = ()
+    hpa_warnings: tuple[PostedEvent, ...] = ()
     hpa_metadata: Mapping[str, Any] | None = None
     has_listed_pods: bool = False
 

@@ -8,10 +8,11 @@ from typing import Final
 from controller.api.conditions import SCALING_LIMITED
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
+from controller.tools.diagnosis.holds import suggest_resume
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, DecidedSync, Workload
 from controller.tools.diagnosis.writes import get_event_direction, is_repeating
 from controller.tools.formatting import format_duration, metric_name
-from controller.tools.summary import Row, find_disabled_direction, limited_by
+from controller.tools.summary import Row, find_disabled_direction, find_limit
 from controller.util.timestamps import NANOSECONDS
 
 _FAR_FACTOR: Final = 1.3
@@ -35,8 +36,11 @@ _HOLDS: Final = {
 def check_progress(sync: DecidedSync, earlier: Sequence[DecidedSync], findings: Sequence[Finding]) -> Iterator[Finding]:
     """Report an HPA that stays far from its target while its ready pods do not move towards it."""
     direction = _get_direction(sync)
-    limit = limited_by(sync.decision)
-    if not direction or sync.decision.error or any(item.severity == "problem" for item in findings):
+    limit = find_limit(sync.hpa, sync.decision)
+    is_explained = any(
+        item.severity == "problem" or (item.code is Code.PAUSED and limit == "paused") for item in findings
+    )
+    if not direction or sync.decision.error or is_explained:
         return
     streak = takewhile(
         lambda past: _get_direction(past) == direction and (sync.ready - past.ready) * direction <= 0, reversed(earlier)
@@ -52,6 +56,9 @@ def check_progress(sync: DecidedSync, earlier: Sequence[DecidedSync], findings: 
     if windows is not None:
         window_ns = (windows.up_window_ns or 0) if direction > 0 else windows.down_window_ns
     reason, remedy = _HOLDS.get(limit, ("", ""))
+    if limit == "paused":
+        reason = "scaling is paused"
+        remedy = suggest_resume(sync.hpa)
     if limit == "rate" and (disabled := find_disabled_direction(sync.hpa, sync.decision)):
         field = f"behavior.{disabled}.selectPolicy"
         reason = f"{field} is Disabled"

@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from http import HTTPStatus
 from typing import Final
 from urllib.parse import urlencode
 
 from msgspec.structs import replace
 
-from controller.api.observed import ReadFailure
 from controller.kube.errors import ApiError
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
@@ -20,13 +20,14 @@ from controller.tools.client.client import (
     connect_controller,
     describe_fallback,
 )
-from controller.tools.client.local import PERIOD_S, STATUS_ORIGIN, LocalClient, is_denied, sync_locally
+from controller.tools.client.estimate import PERIOD_S, LocalHpa, describe_hpas
+from controller.tools.client.local import LocalClient, describe_unread
 from controller.tools.client.options import ControllerLocation
 from controller.tools.client.prometheus import ClusterAccess
 from controller.tools.client.request import get_json
 from controller.tools.diagnosis.codes import Link
 from controller.tools.diagnosis.reader import ClusterReader
-from controller.tools.diagnosis.snapshot import DecidedSync, MetricReading, Snapshot
+from controller.tools.diagnosis.snapshot import MetricReading, Snapshot
 from controller.tools.diagnosis.verdict import METRIC_LINKS
 from controller.tools.doctor import liveness
 from controller.tools.doctor.reviews import add_reviews
@@ -114,7 +115,7 @@ async def _collect(
     """Return the snapshot, and a description of each status that is outdated, by key."""
     snapshot = await reader.read_snapshot()
     if name and all(hpa.name != name for hpa in snapshot.hpas):
-        raise ResponseError(f"HPA {namespace}/{name} not found; see `kubectl get hpa -A`")
+        raise ResponseError(f"HPA {namespace}/{name} not found", HTTPStatus.NOT_FOUND)
     if not snapshot.hpas:
         if namespace:
             await check_namespace(reader.client, namespace)
@@ -132,7 +133,7 @@ async def _collect(
                 return snapshot, _list_withheld_scale_ups(snapshot)
         except UnreachableError as error:
             local = LocalClient(*cluster, describe_fallback(error, location), location.builtin_flags)
-            return await _add_local_syncs(local.mark_unreached(snapshot), local, reader, name)
+            return await _add_local_states(local.mark_unreached(snapshot), local, reader, name)
     except (UnreachableError, ResponseError, ApiError) as error:
         skipped = (*snapshot.skipped, f"cannot read the recent syncs: {error}")
         own = frozenset(key for key, (manager, _) in snapshot.status_writes.items() if manager == PROGRAM)
@@ -187,55 +188,46 @@ async def _add_controller_syncs(
     )
 
 
-async def _add_local_syncs(
-    snapshot: Snapshot, local: LocalClient, reader: ClusterReader, name: str
+async def _add_local_states(
+    snapshot: Snapshot, client: LocalClient, reader: ClusterReader, name: str
 ) -> tuple[Snapshot, Mapping[str, str]]:
-    syncs = await sync_locally(reader, snapshot, local.flags, name)
-    top = local.build_top(syncs)
-    decided = {}
+    hpas = await describe_hpas(reader, snapshot, client.flags, name)
+    snapshot = client.add_states(snapshot, hpas)
+
     gaps = {}
+    readings = {}
     outdated = {}
-    for key, record in syncs.records.items():
-        is_unreached = key in snapshot.unreached
-        readings = record.observation.readings
-        is_hidden = is_denied(record) or (is_unreached and any(isinstance(item, ReadFailure) for item in readings))
-        if not is_hidden:
-            decided[key] = DecidedSync(record.inputs)
-        if is_hidden or any(item.origin == STATUS_ORIGIN for item in readings):
-            reason = "you may not read the metric or the target"
-            if is_unreached:
-                why = local.fallback.reason or "it was not found; pass --lease-namespace"
-                reason = f"only hpa-controller can read the metric, and it cannot be reached: {why}"
-            gaps[key] = dict.fromkeys(METRIC_LINKS, reason)
-            # Any other controller would have reported the failure in the status.
-            if is_unreached and not (
-                snapshot.may_run or is_denied(record) or has_failed_metric(record.autoscaler.status)
-            ):
-                outdated[key] = (
-                    f"only hpa-controller can read the metric of {record.autoscaler.name}, and it has stopped"
-                )
-        elif not (is_unreached and snapshot.may_run) and (text := liveness.describe_outdated(record)):
+    for key, local in hpas.described.items():
+        if local.unread:
+            gaps[key] = dict.fromkeys(METRIC_LINKS, describe_unread(local))
+        elif sync := snapshot.syncs.get(key):
+            readings[key] = _list_readings(key, explain_metrics(sync.inputs, sync.decision))
+        else:
+            gaps[key] = dict.fromkeys(METRIC_LINKS, "this command's own read of the metrics differs from the status")
+        if text := _describe_outdated(snapshot, local):
             outdated[key] = text
-    return replace(
-        snapshot,
-        kubernetes_version=syncs.gates.version if syncs.gates else "",
-        rows={key: row for row in top.rows if (key := f"{row.namespace}/{row.name}") in decided},
-        syncs=decided,
-        readings={
-            key: _list_readings(key, explain_metrics(sync.inputs, sync.decision))
-            for key, sync in decided.items()
-            if key not in gaps
-        },
-        gaps=gaps,
-        notes=top.notes,
-    ), outdated
+    return replace(snapshot, readings=readings, gaps=gaps), outdated
+
+
+def _describe_outdated(snapshot: Snapshot, local: LocalHpa) -> str:
+    """Describe the evidence that no controller has synced an HPA lately, or return "" if there is none."""
+    attempt = local.attempt
+    is_unreached = local.autoscaler.key in snapshot.unreached
+    if attempt is None or (is_unreached and snapshot.may_run):
+        return ""
+    if not local.unread:
+        return liveness.describe_outdated(attempt)
+    # Any other controller would have reported the failure in the status.
+    if is_unreached and not local.is_denied and not has_failed_metric(attempt.autoscaler.status):
+        return f"only hpa-controller can read the metric of {local.autoscaler.name}, and it has stopped"
+    return ""
 
 
 def _list_readings(key: str, metrics: Sequence[MetricExplanation]) -> list[MetricReading]:
     return [
         MetricReading(key, item.name, item.current, item.target, tuple(query.promql for query in item.queries))
         for item in metrics
-        if item.type in ("Pods", "Object", "External") and not item.error
+        if item.type in ("Pods", "Object", "External") and not item.error and not item.guards
     ]
 
 

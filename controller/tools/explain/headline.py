@@ -4,17 +4,20 @@ import textwrap
 from collections.abc import Sequence
 from typing import Final
 
-from controller.algorithm.details import PerPodDetails, Rule
+from controller.algorithm.details import PerPodDetails, PodGroup, Rule
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Decision, Path, Proposal, Write, WriteFailed
 from controller.api.conditions import SCALED_TO_ZERO
+from controller.api.spec import Autoscaler
+from controller.api.status import Status
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.explain.limits import describe_constraint
 from controller.tools.explain.response import MetricExplanation
 from controller.tools.formatting import format_replicas, plural
-from controller.tools.summary import find_binding_effect, find_deciding_metric
+from controller.tools.summary import find_binding_effect, find_closed_guard, find_deciding_metric, find_limit
 
 _TOLERATED: Final = (Rule.WITHIN_TOLERANCE, Rule.FILLED_WITHIN_TOLERANCE)
+_LINES: Final = 2
 _COLUMNS: Final = 76
 """Two lines of this width fit a terminal of 80 columns, also with an indent."""
 
@@ -29,13 +32,22 @@ def build_headline(
     causes: Sequence[Finding] = (),
 ) -> str:
     """Return `ACTION: REASON.` in at most two lines. If a sync could not decide, a diagnosed cause is the reason."""
-    reasons = _list_reasons(inputs, decision, metrics)
-    if decision.desired is None:
-        facts = (item for item in causes[:1] if item.severity == "problem" and not item.is_inferred)
-        reasons[:0] = (item.text for item in facts if item.link in ("target", "metric") and ": " not in item.text)
+    diagnosed = list_diagnosed_reasons(causes) if decision.desired is None else []
     action = _describe_action(decision, write, is_blocked=is_blocked)
+    return join_headline(action, [*diagnosed, *_list_reasons(inputs, decision, metrics)])
+
+
+def list_diagnosed_reasons(causes: Sequence[Finding]) -> list[str]:
+    """Return the text of the first cause, if it is a certain and short reason for a failed sync."""
+    facts = (item for item in causes[:1] if item.severity == "problem" and not item.is_inferred)
+    return [item.text for item in facts if item.link in ("target", "metric") and ": " not in item.text]
+
+
+def join_headline(action: str, reasons: Sequence[str]) -> str:
+    """Join the action with the first wording of the reason that fits into two lines."""
     for reason in reasons:
-        if len(textwrap.wrap(headline := f"{action}: {reason}.", _COLUMNS, break_on_hyphens=False)) <= 2:  # noqa: PLR2004
+        headline = f"{action}: {reason}."
+        if len(textwrap.wrap(headline, _COLUMNS, break_on_hyphens=False)) <= _LINES:
             return headline
     return f"{action}: {reasons[-1][: _COLUMNS - 2]}…"
 
@@ -71,16 +83,25 @@ def _describe_action(decision: Decision, write: Write | None, *, is_blocked: boo
 
 def _list_reasons(inputs: SyncInputs, decision: Decision, metrics: Sequence[MetricExplanation]) -> list[str]:
     """Return wordings of the reason, the most detailed first."""
+    limit = find_limit(inputs.autoscaler, decision)
+    if limit == "paused" and decision.path is Path.METRICS:
+        return [effect.message for effect in decision.effects if effect.name == "pause"]
     if (effect := find_binding_effect(decision)) is not None:
         return [effect.message, effect.message.partition(" (")[0], f"the {effect.name} extension decided"]
+    if limit == "guard":
+        return [find_closed_guard(inputs.autoscaler.spec, decision)]
+
     failed = [metric.name for metric in metrics if metric.error]
     if decision.path is Path.UNDECIDED and failed:
         blocked = (
-            ", which blocks a scale-down" if len(failed) < len(metrics) and not inputs.autoscaler.is_legacy else ""
+            ", which blocks a scale-down"
+            if len(failed) < sum(not metric.guards for metric in metrics) and not inputs.autoscaler.is_legacy
+            else ""
         )
         return [f"{names} has no value{blocked}" for names in (failed[0], "a metric")]
     if decision.path is not Path.METRICS or (index := find_deciding_metric(decision)) is None:
         return [_describe_early_exit(inputs, decision)]
+
     metric = metrics[index]
     constraint = describe_constraint(inputs, decision)
     outcome = f", so the recommendation is {metric.replicas}"
@@ -92,13 +113,24 @@ def _list_reasons(inputs: SyncInputs, decision: Decision, metrics: Sequence[Metr
         outcome = ", which is within tolerance" + ("" if same else f" for status.replicas {metric.replicas}")
     if constraint:
         outcome = f" and needs {metric.replicas}, but {constraint}"
-    value = f"{metric.current} (target {metric.target}{metric.assumed and f'; {metric.assumed} over all pods'})"
+
+    value = f"{metric.current} (target {metric.target}){_describe_assumed(metric)}"
     average = "average " if metric.pods_used is not None and metric.type != "Pods" else ""
     return [
         f"{average}{metric.name} is {value}{outcome}",
         f"the metric is {value}{outcome}",
         constraint or outcome.lstrip(", "),
     ]
+
+
+def _describe_assumed(metric: MetricExplanation) -> str:
+    """Return a clause about the value that includes the pods without a usable sample, or "" if there are none."""
+    groups = [pod.group for pod in metric.pods if pod.assumed]
+    if not metric.assumed or not groups:
+        return ""
+    pods = plural("pod", len(groups))
+    subject = f"starting {pods}" if set(groups) == {PodGroup.UNREADY.value} else f"{pods} without metrics"
+    return f", or {metric.assumed} once {len(groups)} {subject} {'counts' if len(groups) == 1 else 'count'}"
 
 
 def _describe_early_exit(inputs: SyncInputs, decision: Decision) -> str:
@@ -112,19 +144,19 @@ def _describe_early_exit(inputs: SyncInputs, decision: Decision) -> str:
         case Path.BELOW_MIN:
             return f"{count} is below minReplicas {hpa.replicas_min}"
         case Path.PAUSED if not hpa.is_legacy:
-            return _describe_paused(inputs)
+            return describe_paused_at_zero(hpa, inputs.observation.status)
         case _:
             return str(decision.path.value)
 
 
-def _describe_paused(inputs: SyncInputs) -> str:
+def describe_paused_at_zero(hpa: Autoscaler, status: Status) -> str:
     """Explain why a target stays at zero. The ScaledToZero condition shows whether the HPA scaled it there."""
-    condition = inputs.observation.status.condition(SCALED_TO_ZERO)
+    condition = status.condition(SCALED_TO_ZERO)
     zero = "autoscaling is paused at zero replicas"
     by_hpa = condition is not None and condition.status == "True"
-    if not inputs.autoscaler.settings.gates.zero_needs_condition:
+    if not hpa.settings.gates.zero_needs_condition:
         return f"{zero} because minReplicas is not 0"
-    if (by_hpa or inputs.autoscaler.replicas_min == 0) and not inputs.autoscaler.settings.gates.can_scale_from_zero:
+    if (by_hpa or hpa.replicas_min == 0) and not hpa.settings.gates.can_scale_from_zero:
         return f"{zero} because the HPAScaleToZero feature gate is disabled"
     if by_hpa:
         return f"{zero} because the HPA has no Object or External metric"

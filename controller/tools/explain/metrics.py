@@ -18,7 +18,7 @@ from controller.algorithm.details import (
 )
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX, ieee_divide
-from controller.algorithm.result import Decision, MetricFailure
+from controller.algorithm.result import Decision, MetricFailure, Proposal
 from controller.api.observed import (
     ExternalReading,
     PodsReading,
@@ -39,6 +39,7 @@ from controller.tools.formatting import (
     metric_name,
     resource_name,
 )
+from controller.tools.guards import find_guards
 from controller.tools.summary import find_deciding_metric, sample_ages_s
 
 _NOT_READ: Final = ReadFailure("")
@@ -72,6 +73,8 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
         origin=reading.origin,
         queries=explain_queries(reading),
     )
+    if guarded := find_guards(inputs.autoscaler.metrics).get(index):
+        return replace(common, guards=guarded, arithmetic=_describe_guard(guarded, result, reading))
     if isinstance(result, MetricFailure):
         used, pods = _explain_pods(result.grouping, metric, None, left_out)
         # The diagnosis has a more specific fix for an empty query result.
@@ -110,6 +113,13 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
         binds=binds,
         arithmetic=lines,
     )
+
+
+def _describe_guard(guarded: str, result: Proposal | MetricFailure, reading: Reading) -> tuple[str, ...]:
+    if isinstance(result, Proposal):
+        return (f"the data of {guarded} is complete, so a scale-down is allowed",)
+    blocked = "the guard has no value, which blocks a scale-down but not a scale-up"
+    return (blocked, result.error) if isinstance(reading, ReadFailure) else (blocked,)
 
 
 def _left_out(reading: Reading) -> Mapping[str, str]:

@@ -7,7 +7,7 @@ import msgspec
 
 from controller.algorithm.decision import conclude
 from controller.algorithm.record import BlockReason, SyncInputs, SyncRecord
-from controller.algorithm.result import Decision, SyncResult, Write, Written
+from controller.algorithm.result import Decision, SyncResult, Write, WriteFailed, Written
 from controller.api.quantity import Quantity
 from controller.api.spec import Autoscaler, ContainerResourceMetric, MetricSpec, ResourceMetric, UnknownMetric
 from controller.tools.diagnosis.finding import ReportedFinding
@@ -29,7 +29,13 @@ from controller.tools.explain.response import (
 )
 from controller.tools.explain.search import Alternatives, find_alternatives
 from controller.tools.formatting import format_replicas, plural, to_wall_ns
-from controller.tools.summary import find_binding_effect, find_deciding_metric, find_error, limited_by
+from controller.tools.summary import (
+    find_binding_effect,
+    find_closed_guard,
+    find_deciding_metric,
+    find_error,
+    find_limit,
+)
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339_ms
 
 _NOTE_CHARACTERS_MAX: Final = 500
@@ -76,7 +82,7 @@ def explain_sync(
         )
     return Explanation(
         summary=build_headline(inputs, decision, metrics, write, is_blocked=bool(not_written), causes=causes),
-        error=find_error(decision, write),
+        error=_find_error(inputs, decision, write),
         causes=tuple(dict.fromkeys(map(ReportedFinding.from_finding, causes))),
         not_written=not_written,
         alternatives=tuple(
@@ -111,22 +117,31 @@ def build_entry(
     effect = find_binding_effect(decision)
     extra = count_extra_pods(decision)
     notes = (
-        find_error(decision, write),
+        _find_error(inputs, decision, write),
         effect and effect.name,
         extra and f"{extra} more {plural('pod', extra)} than replicas",
     )
+    kind = classify(decision, write)
+    if kind == "failure" and not _find_error(inputs, decision, write):
+        kind = "steady"
     return HistoryEntry(
         time=format_rfc3339_ms(inputs.now.wall_ns),
-        kind=classify(decision, write),
+        kind=kind,
         summary=build_headline(inputs, decision, metrics, write, is_blocked=blocked is not None),
         scaled_to=decision.desired if isinstance(write, Written) else None,
         replicas=decision.replicas,
         desired=decision.desired,
         metric=deciding.name[:_NOTE_CHARACTERS_MAX],
         value=deciding.name and f"{deciding.current}/{deciding.target}",
-        limit=limited_by(decision, inputs.autoscaler.replicas_min),
+        limit=find_limit(inputs.autoscaler, decision),
         note=str(next(filter(None, notes), ""))[:_NOTE_CHARACTERS_MAX],
     )
+
+
+def _find_error(inputs: SyncInputs, decision: Decision, write: Write | None) -> str:
+    """Return the error of a sync. A guard that blocks a scale-down works as intended."""
+    is_guarded = not isinstance(write, WriteFailed) and find_closed_guard(inputs.autoscaler.spec, decision)
+    return "" if is_guarded else find_error(decision, write)
 
 
 def classify(decision: Decision, write: Write | None) -> EntryKind:

@@ -47,6 +47,7 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
         origin: The metrics source: its name, `annotation` for an annotation query, or "" for a metrics API.
         remedy: A suggested fix for `error`, or "".
         queries: The Prometheus queries, if any.
+        guards: For a guard, the name of the metric that it guards. A guard has no value, target or error.
     """
 
     name: str
@@ -66,6 +67,7 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
     remedy: str = ""
     queries: tuple[QueryExplanation, ...] = ()
     present_age_s: float | None = msgspec.field(default=None, name="presentSampleAgeSeconds")
+    guards: str = ""
 
 
 class AlternativeExplanation(msgspec.Struct, frozen=True):
@@ -108,6 +110,8 @@ class Explanation(msgspec.Struct, frozen=True, rename="camel"):
         extensions: The enabled safeguards, the active extensions and the ignored annotations.
         notes: Limitations of this explanation.
         kubernetes_version: The release whose rules applied, such as `1.37`.
+        is_from_status: Whether the facts come from the HPA's status instead of hpa-controller. `requests` is then zero,
+            and the calculation is an estimate, which is left out where it disagrees with the status.
     """
 
     summary: str
@@ -122,6 +126,7 @@ class Explanation(msgspec.Struct, frozen=True, rename="camel"):
     extensions: tuple[str, ...] = ()
     kubernetes_version: str = ""
     error: str = ""
+    is_from_status: bool = msgspec.field(default=False, name="fromStatus")
 
 
 PATH: Final = "/explain/{namespace}/{name}"
@@ -258,13 +263,17 @@ class ExplainResponse(msgspec.Struct, frozen=True, rename="camel", omit_defaults
 PODS_SHOWN: Final = 12
 
 
-def list_steps(explained: Explanation) -> list[tuple[str, tuple[str, ...]]]:
+def list_steps(explained: Explanation, *, has_errors: bool = True) -> list[tuple[str, tuple[str, ...]]]:
     """Return the title and lines of each step of the calculation. Indented lines are details of the line before."""
+    measures = [metric for metric in explained.metrics if not metric.guards]
     steps = []
-    for number, metric in enumerate(explained.metrics, 1):
-        mark = ", highest recommendation" if metric.binds and len(explained.metrics) > 1 else ""
-        title = f"Metric {number} of {len(explained.metrics)}: {metric.name} ({metric.type}){mark}"
-        steps.append((title, tuple(_format_metric(metric))))
+    for number, metric in enumerate(measures, 1):
+        mark = ", highest recommendation" if metric.binds and len(measures) > 1 else ""
+        title = f"Metric {number} of {len(measures)}: {metric.name} ({metric.type}){mark}"
+        steps.append((title, tuple(_format_metric(metric, has_error=has_errors))))
+    steps += (
+        (f"Guard of {metric.guards}", tuple(_format_metric(metric))) for metric in explained.metrics if metric.guards
+    )
     return [*steps, ("Stabilization and limits", explained.windows), ("Extensions", explained.extensions)]
 
 
@@ -272,7 +281,7 @@ def format_alternatives(explained: Explanation) -> tuple[str, ...]:
     """Return the changes that would alter the decision, or the reason that there are none."""
     if explained.alternatives:
         return tuple(alternative.description for alternative in explained.alternatives)
-    if any(cause.severity == "problem" for cause in explained.causes):
+    if explained.is_from_status or any(cause.severity == "problem" for cause in explained.causes):
         return ()
     if not explained.alternatives_complete:
         return ("unknown, because the search for alternatives was incomplete",)
@@ -284,8 +293,8 @@ def format_alternatives(explained: Explanation) -> tuple[str, ...]:
     return (unchanged,) if explained.metrics else ()
 
 
-def _format_metric(metric: MetricExplanation) -> Iterator[str]:
-    if metric.error:
+def _format_metric(metric: MetricExplanation, *, has_error: bool = True) -> Iterator[str]:
+    if metric.error and has_error:
         yield f"failed: {metric.error}"
     for query in metric.queries:
         yield f"the query in {query.source} {query.result}:"

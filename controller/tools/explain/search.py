@@ -30,6 +30,7 @@ from controller.tools.explain.changes import (
     store_recommendation,
 )
 from controller.tools.formatting import format_duration, format_replicas, format_time_ceil, metric_name, resource_name
+from controller.tools.guards import find_guards
 from controller.tools.summary import find_disabled_direction
 from controller.util.timestamps import NANOSECONDS, parse_rfc3339
 
@@ -168,8 +169,9 @@ class _Search:
             return
         # After a rescale, vary this sync. Otherwise predict the next sync, whose history includes this one.
         base: tuple[Change, ...] = () if decision.rescales else (AdvanceTime(_NEXT_NS),)
+        guards = find_guards(self._inputs.autoscaler.metrics)
         for index in range(len(self._inputs.autoscaler.metrics)):
-            level = get_level(self._inputs, decision, index)
+            level = None if index in guards else get_level(self._inputs, decision, index)
             if level is not None and level.level >= 0:
                 self._add_threshold(level, decision.desired, base, up=True)
                 self._add_threshold(level, decision.desired, base, up=False)
@@ -238,13 +240,18 @@ class _Search:
         failed = [index for index, result in enumerate(results) if isinstance(result, MetricFailure)]
         if not healthy:
             return
-        names = ", ".join(metric_name(self._inputs.autoscaler.metrics[index]) for index in failed)
+
+        metrics = self._inputs.autoscaler.metrics
+        guards = find_guards(metrics)
+        condition = f"if {', '.join(metric_name(metrics[index]) for index in failed)} were removed from the HPA"
+        if guards.keys() >= set(failed):
+            condition = (
+                f"if the data of {', '.join(guards[index] for index in failed)} were complete and had this value"
+            )
         change = KeepMetrics(healthy)
         desired = self._decide(apply_changes(self._inputs, (change,)))
         if desired is not None:
-            self.found.append(
-                Alternative(f"{format_replicas(desired)} if {names} were removed from the HPA", (change,), desired)
-            )
+            self.found.append(Alternative(f"{format_replicas(desired)} {condition}", (change,), desired))
 
     def _try(self, change: Change, condition: str) -> bool:
         desired = self._decide(apply_changes(self._inputs, (change,)))

@@ -14,7 +14,7 @@ from controller.api.spec import Settings
 from controller.manager.options import Options
 from controller.server.responses import error_response, json_response
 from controller.tools.introspection.routes.common import Availability
-from controller.tools.summary import SummaryStore, SyncSummary, TopResponse, build_rows
+from controller.tools.summary import HpaState, SummaryStore, TopResponse, build_rows
 from controller.util.clock import Clock
 from controller.util.version import __version__
 
@@ -79,8 +79,8 @@ def build_top_route(
 
 
 def filter_by_labels(
-    snapshot: Iterable[tuple[HorizontalPodAutoscaler, SyncSummary | None]], selector: selectors.Selector | None
-) -> list[tuple[HorizontalPodAutoscaler, SyncSummary | None]]:
+    snapshot: Iterable[tuple[HorizontalPodAutoscaler, HpaState | None]], selector: selectors.Selector | None
+) -> list[tuple[HorizontalPodAutoscaler, HpaState | None]]:
     """Keep the HPAs whose labels match `selector`, or all of them if it is None."""
     return [(hpa, summary) for hpa, summary in snapshot if selector is None or selector.matches(_decode_labels(hpa))]
 

@@ -1,0 +1,171 @@
+"""Explain an HPA's state without its controller. The status supplies the facts, and an estimate adds arithmetic."""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from controller.api import conditions
+from controller.api.spec import Autoscaler, metric_type
+from controller.api.status import Status
+from controller.tools.diagnosis.finding import Finding, ReportedFinding
+from controller.tools.diagnosis.metrics_apis import suggest_fix
+from controller.tools.explain.headline import describe_paused_at_zero, join_headline, list_diagnosed_reasons
+from controller.tools.explain.response import Explanation, MetricExplanation, RequestCounts
+from controller.tools.formatting import format_replicas, metric_name
+from controller.tools.status import describe_active_pause
+from controller.tools.summary import HpaState, MetricValue
+
+
+class Facts(msgspec.Struct, frozen=True):
+    """What the cluster reports about an HPA.
+
+    Attributes:
+        state: The result of `summarize_status`.
+        has_own_sources: Whether hpa-controller wrote the status. It may read metrics from other sources than the APIs.
+    """
+
+    hpa: Autoscaler
+    status: Status
+    state: HpaState
+    has_own_sources: bool = False
+
+
+def explain_status(
+    facts: Facts,
+    causes: Sequence[Finding] = (),
+    arithmetic: Sequence[MetricExplanation] = (),
+    agreeing: Explanation | None = None,
+) -> Explanation:
+    """Explain a status.
+
+    Args:
+        facts: The status and the state that it reports.
+        causes: The diagnosis.
+        arithmetic: The metrics of an estimate that had the inputs of the status, or nothing.
+        agreeing: The explanation of an estimate that reached the decision of the status, or None.
+    """
+    needed = next((metric.replicas for metric in arithmetic if metric.binds), None)
+    return Explanation(
+        summary=build_status_headline(facts, causes, needed),
+        error=facts.state.cause if facts.state.error else "",
+        causes=tuple(dict.fromkeys(map(ReportedFinding.from_finding, causes))),
+        not_written="",
+        alternatives=agreeing.alternatives if agreeing else (),
+        alternatives_complete=agreeing is not None and agreeing.alternatives_complete,
+        metrics=tuple(arithmetic) if arithmetic and not facts.state.error else _list_metrics(facts),
+        windows=agreeing.windows if agreeing else (),
+        extensions=_list_extension_messages(facts.status),
+        requests=RequestCounts(0, 0, 0, 0),
+        kubernetes_version=facts.hpa.settings.gates.version,
+        is_from_status=True,
+    )
+
+
+def build_status_headline(facts: Facts, causes: Sequence[Finding] = (), needed: int | None = None) -> str:
+    """Return `ACTION: REASON.`, like `build_headline`. `needed` is the recommendation, or None if it is unknown."""
+    point = facts.state.point
+    action = "No decision" if point.current is None else f"Kept {format_replicas(point.current)}"
+    if point.scaled_to is not None:
+        action = f"Scaled from {point.current} to {format_replicas(point.scaled_to)}"
+    diagnosed = list_diagnosed_reasons(causes) if point.desired is None else []
+    return join_headline(action, [*diagnosed, *_list_reasons(facts, needed)])
+
+
+def _list_reasons(facts: Facts, needed: int | None) -> list[str]:
+    """Return wordings of the reason, the most detailed first."""
+    state = facts.state
+    match state.limited_by:
+        case "paused" if not state.point.current:
+            return [describe_paused_at_zero(facts.hpa, facts.status)]
+        case "paused":
+            return [describe_active_pause(facts.hpa, facts.status)]
+        case "extension":
+            return [*_list_extension_messages(facts.status)[:1], "an extension decided"]
+        case "guard" | "error":
+            return [state.cause]
+        case "failed":
+            failed = [metric.name for metric in state.point.metrics if metric.value is None]
+            blocked = ", which blocks a scale-down" if 0 < len(failed) < len(state.point.metrics) else ""
+            return [f"{name} has no value{blocked}" for name in (*failed[:1], "a metric")]
+        case _ if state.metric is None:
+            return [_describe_constraint(facts) or "the status has no value for the present metrics"]
+        case _:
+            return _describe_metric(facts, state.metric, needed)
+
+
+def _describe_metric(facts: Facts, metric: MetricValue, needed: int | None) -> list[str]:
+    point = facts.state.point
+    tolerance = point.tolerance
+    outcome = ""
+    if constraint := _describe_constraint(facts):
+        need = "" if needed in (None, point.desired) else f" and needs {needed}"
+        outcome = f"{need}, but {constraint}"
+    elif tolerance and point.scaled_to is None and 1 - tolerance.down <= metric.ratio <= 1 + tolerance.up:
+        outcome = ", which is within tolerance"
+    elif needed == point.desired:
+        outcome = f", so the recommendation is {needed}"
+
+    value = f"{metric.format(metric.value or 0)} (target {metric.format(metric.target or 0)})"
+    name = f"average {metric.name}" if metric.unit else metric.name
+    return [f"{subject} is {value}{outcome}" for subject in (name, "the metric")]
+
+
+def _describe_constraint(facts: Facts) -> str:
+    hpa = facts.hpa
+    desired = facts.status.replicas_desired
+    reasons = {condition.reason for condition in facts.status.conditions}
+    match facts.state.limited_by:
+        case "max":
+            return f"maxReplicas is {hpa.spec.replicas_max}"
+        case "min":
+            return f"minReplicas is {hpa.replicas_min}"
+        case "window" if conditions.SCALE_UP_STABILIZED.reason in reasons:
+            return f"the scale-up window allows only {desired}"
+        case "window":
+            return f"the scale-down window keeps {desired}"
+        case "rate":
+            return _describe_rate_limit(hpa, desired, is_up="ScaleUpLimit" in reasons)
+        case _:
+            return ""
+
+
+def _describe_rate_limit(hpa: Autoscaler, desired: int, *, is_up: bool) -> str:
+    side = "up" if is_up else "down"
+    if (behavior := hpa.spec.behavior) is not None:
+        rules = behavior.scale_up if is_up else behavior.scale_down
+        if rules.select == "Disabled":
+            return f"scale{side.title()}.selectPolicy is Disabled"
+    return f"the scale-{side} rate limit allows only {desired}"
+
+
+def _list_metrics(facts: Facts) -> tuple[MetricExplanation, ...]:
+    """Describe each metric with the value or the error in the status, which has only the first error."""
+    specs = {metric_name(metric): metric for metric in facts.hpa.metrics}
+    error = facts.state.cause
+    metrics = []
+    for value in facts.state.point.metrics:
+        spec = specs[value.name]
+        if value.value is None:
+            remedy = "" if facts.has_own_sources else suggest_fix(spec, error)
+            metrics.append(MetricExplanation(value.name, metric_type(spec), error=error or "no value", remedy=remedy))
+            error = ""
+            continue
+        current = value.format(value.value)
+        target = value.format(value.target or 0)
+        metrics.append(
+            MetricExplanation(
+                value.name,
+                metric_type(spec),
+                current,
+                target,
+                ratio=value.ratio,
+                binds=value == facts.state.metric,
+                arithmetic=(f"{current} in the HPA's status; target {target}",),
+            )
+        )
+    return tuple(metrics)
+
+
+def _list_extension_messages(status: Status) -> tuple[str, ...]:
+    found = map(status.condition, conditions.EXTENSION_TYPES)
+    return tuple(condition.message for condition in found if condition is not None)
