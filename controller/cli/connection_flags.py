@@ -58,7 +58,10 @@ def add_connection_flags(parser: argparse.ArgumentParser, *, allow_address: bool
 
 def add_builtin_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of kube-controller-manager to a command that can compute its results locally."""
-    description = "Repeat the flags that you changed on kube-controller-manager. A running hpa-controller uses its own."
+    description = (
+        "For explain, top, doctor and dashboard. Repeat the flags that you changed on kube-controller-manager. "
+        "A running hpa-controller uses its own."
+    )
     add_all(parser.add_argument_group("built-in controller", description), _load_builtin_flags().values())
 
 
@@ -97,11 +100,8 @@ class _StoreHpaArgument(argparse.Action):
         option_string: str | None = None,  # noqa: ARG002 - argcomplete passes it by name
     ) -> None:
         setattr(args, self.dest, value)
-        if (
-            args.namespace
-            and not is_workload(args.hpa)
-            and (args.hpa or "").rpartition("/")[0] not in ("", args.namespace)
-        ):
+        included = "" if is_workload(args.hpa) else (args.hpa or "").rpartition("/")[0]
+        if included and args.namespace and included != args.namespace:
             parser.error(f"{args.hpa} already includes a namespace; remove --namespace")
 
 
@@ -144,6 +144,11 @@ def is_workload(hpa: str | None) -> bool:
     return (hpa or "").rpartition("/")[0] in _WORKLOAD_KINDS.values()
 
 
+def is_resource_type(word: str) -> bool:
+    """Return whether a word names HPAs or a kind of workload, as the first argument of `kubectl get` does."""
+    return word.lower().partition(".")[0] in _WORKLOAD_KINDS or not strip_resource_type(f"{word}/")
+
+
 def _parse_selector(text: str) -> str:
     try:
         selectors.parse(text)
@@ -174,7 +179,7 @@ def _parse_timeout_s(text: str) -> float:
 
 def _parse_address(text: str) -> str:
     host, separator, port = text.removeprefix("http://").removesuffix("/").rpartition(":")
-    bare = ":" in host and not (host.startswith("[") and host.endswith("]"))
-    if not separator or bare or "/" in host or parse_int_in_range(port, 1, 2**16 - 1) is None:
+    is_bare_ipv6 = ":" in host and not (host.startswith("[") and host.endswith("]"))
+    if not separator or is_bare_ipv6 or "/" in host or parse_int_in_range(port, 1, 2**16 - 1) is None:
         raise argparse.ArgumentTypeError(f"{text!r} is not HOST:PORT, such as 127.0.0.1:8082 or [::1]:8082")
     return f"{host or '127.0.0.1'}:{port}"

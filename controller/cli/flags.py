@@ -11,11 +11,13 @@ from typing import Any, Final
 
 from controller.util.flags import Flag, output_file
 
-OUTPUT_FORMATS: Final = ("text", "wide", "json", "yaml")
+OUTPUT_FORMATS: Final = ("text", "json", "yaml")
 _RESOURCE_PREFIX: Final = re.compile(r"(hpa|horizontalpodautoscalers?)((\.v\d)?\.autoscaling)?/", re.IGNORECASE)
 _NOT_PATHS: Final = frozenset(("command", "output", "name", "namespace", "context"))
 _INPUT_SUFFIXES: Final = (".yaml", ".yml", ".json")
 """The files that commands read from a directory."""
+SHARED_GROUPS: Final = ("connection", "Prometheus connection", "built-in controller")
+"""The titles of the argument groups that only `options` lists."""
 
 
 class _StoreOutput(argparse.Action):
@@ -24,17 +26,20 @@ class _StoreOutput(argparse.Action):
         args.output = "text" if args.wide else value
 
 
-def add_output_flag(parser: argparse.ArgumentParser) -> None:
-    """Add `-o`. `args.output` is `text`, `json` or `yaml`; `-o wide` selects `text` and sets `args.wide`."""
+def add_output_flag(parser: argparse.ArgumentParser, *, wide: str = "") -> None:
+    """Add `-o`. `args.output` is `text`, `json` or `yaml`.
+
+    With a description of what `wide` adds, `-o wide` selects `text` and sets `args.wide`.
+    """
     parser.set_defaults(wide=False)
     parser.add_argument(
         "-o",
         "--output",
         action=_StoreOutput,
-        choices=OUTPUT_FORMATS,
+        choices=(*OUTPUT_FORMATS, "wide") if wide else OUTPUT_FORMATS,
         default="text",
         metavar="FORMAT",
-        help="text (the default), wide (text with any additional columns), json or yaml",
+        help=f"text (the default), json, yaml or wide ({wide})" if wide else "text (the default), json or yaml",
     )
 
 

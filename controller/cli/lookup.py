@@ -1,16 +1,23 @@
 """Look up the HPAs and namespaces that a command line refers to."""
 
 import argparse
+import difflib
 from contextlib import suppress
+from typing import Final
 
 from controller.api.codec.errors import DecodeError
+from controller.api.codec.objects import decode_identity, decode_list
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.cli.connection_flags import build_location
-from controller.kube.errors import ConfigurationError
+from controller.cli.connection_flags import build_location, resolve_hpa
+from controller.kube.errors import ApiError, ConfigurationError
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.list_watch import Collection, list_objects
+from controller.kube.rest.client import RestClient
 from controller.tools.client.client import check_namespace, connect_cluster
 from controller.tools.errors import CommandError, UnreachableError, UsageError
+
+_SUGGESTIONS_MAX: Final = 3
 
 
 async def check_selected_namespace(args: argparse.Namespace) -> None:
@@ -21,6 +28,52 @@ async def check_selected_namespace(args: argparse.Namespace) -> None:
         with suppress(ConfigurationError, UnreachableError):
             async with connect_cluster(location) as (_, client):
                 await check_namespace(client, namespace)
+
+
+async def check_selected_hpa(args: argparse.Namespace) -> None:
+    """Raise `CommandError`, with any similar HPA that the user may see, if the named HPA does not exist."""
+    location = build_location(args)
+    if location.address:
+        return
+    with suppress(ConfigurationError, UnreachableError):
+        async with connect_cluster(location) as (connection, client):
+            namespace, name = resolve_hpa(args, connection.config.namespace)
+            names = await _list_names(client, "horizontalpodautoscalers", namespace)
+            if name not in names:
+                raise CommandError(f"HPA {namespace}/{name} not found{await _suggest_hpa(client, name, names)}")
+
+
+async def _suggest_hpa(client: RestClient, name: str, neighbors: list[str]) -> str:
+    """Return the end of a sentence that suggests a namesake in another namespace or a similar name, or ""."""
+    keys = []
+    with suppress(ApiError, DecodeError):
+        bodies = list_objects(
+            client, Collection("horizontalpodautoscalers", ""), field_selector=f"metadata.name={name}"
+        )
+        identities = [decode_identity(body) async for body in bodies]
+        keys = [f"{item.namespace}/{name}" for item in identities if item.name == name]
+    suggestions = keys or difflib.get_close_matches(name, neighbors, n=1)
+    return f"; did you mean {' or '.join(suggestions[:_SUGGESTIONS_MAX])}?" if suggestions else ""
+
+
+async def list_names(args: argparse.Namespace, resource: str) -> list[str]:
+    """List the names of the namespaces, or of a resource in the selected namespace.
+
+    Raises:
+        ConfigurationError, UnreachableError: The objects cannot be listed.
+    """
+    async with connect_cluster(build_location(args)) as (connection, client):
+        return await _list_names(client, resource, args.namespace or connection.config.namespace or "default")
+
+
+async def _list_names(client: RestClient, resource: str, namespace: str) -> list[str]:
+    names = []
+    with suppress(DecodeError):
+        if resource == "namespaces":
+            page = decode_list(await client.get("/api/v1/namespaces", RequestClass.LIST))
+            return [decode_identity(bytes(item)).name for item in page.items or ()]
+        names = [decode_identity(body).name async for body in list_objects(client, Collection(resource, namespace))]
+    return names
 
 
 async def list_hpas(args: argparse.Namespace) -> list[HorizontalPodAutoscaler]:
@@ -44,7 +97,7 @@ async def find_hpa_of_workload(args: argparse.Namespace) -> str:
     """Return `namespace/name` of the HPA that scales the `Kind/name` in `args.hpa`, or raise `CommandError`."""
     found = [hpa.key for hpa in await list_hpas(args) if f"{hpa.spec.target.kind}/{hpa.spec.target.name}" == args.hpa]
     if not found:
-        raise CommandError(f"no HPA in this namespace scales {args.hpa}; see `kubectl get hpa -A`")
+        raise CommandError(f"no HPA in this namespace scales {args.hpa}")
     if len(found) > 1:
         raise UsageError(f"several HPAs scale {args.hpa}; specify one of {', '.join(found)}")
     return found[0]

@@ -13,10 +13,13 @@ import importlib
 import os
 import sys
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from http import HTTPStatus
+from itertools import pairwise
 from types import ModuleType
 from typing import Any, Final, NoReturn
 
-from controller.cli.connection_flags import is_workload
+from controller.cli.connection_flags import is_resource_type, is_workload
+from controller.cli.flags import SHARED_GROUPS
 from controller.cli.hints import qualify_commands, use_flags
 from controller.cli.output import (
     EXIT_BROKEN_PIPE,
@@ -32,7 +35,7 @@ from controller.kube.errors import ClusterUnreachable, ConfigurationError
 from controller.tools.errors import EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE, CommandError, ResponseError
 from controller.util.errors import InputError
 from controller.util.files import describe_error
-from controller.util.version import __version__
+from controller.util.version import PROGRAM, __version__
 
 _GROUPS: Final = {
     "Scale on Prometheus metrics": {
@@ -56,11 +59,12 @@ _GROUPS: Final = {
         "unfreeze": ("modes", "End a freeze and restore the previous modes"),
         "modes": ("modes", "Show or set the mode of each namespace: write, shadow or freeze"),
     },
-    "Run the controller": {
+    "Run and compare the controller": {
         "run": ("run", "Run the controller against a cluster"),
         "shadow": ("shadow", "Compare decisions with another HPA controller"),
     },
     "Other commands": {
+        "options": ("options", "List the flags that select the cluster, the controller and Prometheus"),
         "completion": ("completion", "Print a shell completion script"),
         "version": ("version", "Print the version"),
     },
@@ -135,6 +139,7 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "Print the script; load it in ~/.bashrc with `source <(hpa-controller completion bash)`": "bash",
         "Print the script for ~/.config/fish/completions/hpa-controller.fish": "fish",
     },
+    "options": {"List the flags": ""},
     "version": {"Print the version for a script": "-o json"},
 }
 """For each command, maps the description of an example in its help to the arguments. A test parses them all."""
@@ -152,9 +157,36 @@ class Parser(argparse.ArgumentParser):
         self._examples = examples
 
     def format_help(self) -> str:
-        """Append the command's examples, which argparse would wrap in an epilog."""
-        examples = (f"  # {text}\n  {self.prog} {args}" for text, args in self._examples.items())
-        return f"{super().format_help()}\nExamples:\n" + "\n\n".join(map(str.rstrip, examples)) + "\n"
+        """Put the examples first, and leave the shared flags to `options`."""
+        formatter = self.formatter_class(prog=self.prog)
+        formatter.add_usage(self.usage, self._actions, ())
+        formatter.add_text(self.description)
+        introduction = formatter.format_help()
+        examples = (f"  # {text}\n  {self.prog} {args}".rstrip() for text, args in self._examples.items())
+
+        groups = list_own_groups(self)
+        formatter = self.formatter_class(prog=self.prog)
+        for group in groups:
+            formatter.start_section(group.title)
+            formatter.add_text(group.description)
+            formatter.add_arguments(group._group_actions)  # noqa: SLF001  # argparse has no public list of flags.
+            formatter.end_section()
+        formatter.add_text(self.epilog)
+        if groups != self._action_groups:
+            formatter.add_text(f"`{program_name()} options` lists the shared flags, such as --context.")
+        return "\n".join((introduction, "Examples:", "\n\n".join(examples), "", formatter.format_help()))
+
+    def join_type_and_name(self, arguments: Sequence[str]) -> list[str]:
+        """Turn kubectl's `hpa web` into `hpa/web`, if the command takes an HPA or a workload."""
+        if not any(action.dest in ("hpa", "workload") for action in self._actions):
+            return list(arguments)
+
+        with_value = {name for action in self._actions if action.nargs != 0 for name in action.option_strings}
+        for index, (word, following) in enumerate(pairwise(arguments)):
+            is_flag_value = index > 0 and arguments[index - 1] in with_value
+            if is_resource_type(word) and not is_flag_value and not following.startswith("-"):
+                return [*arguments[:index], f"{word}/{following}", *arguments[index + 2 :]]
+        return list(arguments)
 
     def error(self, message: str) -> NoReturn:
         """Print the message and exit with code 2."""
@@ -173,6 +205,12 @@ class Parser(argparse.ArgumentParser):
             return f"unknown flag {flag}; did you mean {close[0]}?"
         forwards_flags = any(action.dest == "run_flags" for action in self._actions)
         return f"unknown flag {flag}" + ("; flags of `hpa-controller run` go after --" if forwards_flags else "")
+
+
+def list_own_groups(parser: argparse.ArgumentParser) -> list[Any]:
+    """Return the argument groups that a command's help shows."""
+    groups = parser._action_groups  # noqa: SLF001  # argparse has no public list of groups.
+    return [group for group in groups if group.title not in SHARED_GROUPS or parser.get_default("command") == "options"]
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -209,7 +247,7 @@ def build_parser(name: str) -> Parser:
     """Import a command and build its parser."""
     command = _import_command(name)
     parser = Parser(f"{program_name()} {name}", f"{COMMANDS[name][1]}.", EXAMPLES[name])
-    parser.usage = f"%(prog)s {command.USAGE}"
+    parser.usage = f"%(prog)s {command.USAGE}".rstrip()
     parser.set_defaults(command=name)
     command.add_flags(parser)
     return parser
@@ -249,7 +287,7 @@ def _run(program: str, argv: list[str]) -> int:
     if not {"-h", "--help"} & set(arguments):
         _discard_logs()
     parser = build_parser(name)
-    args = parser.parse_args(arguments)
+    args = parser.parse_args(parser.join_type_and_name(arguments))
     return run_command(_import_command(name), args)
 
 
@@ -299,18 +337,21 @@ def run_command(command: ModuleType, args: argparse.Namespace) -> int:
 
 
 def _run_with_lookups(command: ModuleType, args: argparse.Namespace) -> int:
-    """Resolve a workload to its HPA first, and report a missing namespace instead of a missing HPA."""
+    """Resolve a workload to its HPA first, and say precisely what is missing if the HPA is not found."""
     if is_workload(getattr(args, "hpa", None)):
         from controller.cli.lookup import find_hpa_of_workload  # noqa: PLC0415 - too slow for help
 
         args.hpa = _wait(find_hpa_of_workload(args))
     try:
         return int(_wait(command.run(args)))
-    except ResponseError:
-        if "hpa" in args:
-            from controller.cli.lookup import check_selected_namespace  # noqa: PLC0415 - too slow for help
+    except ResponseError as error:
+        if "hpa" not in args:
+            raise
+        from controller.cli import lookup  # noqa: PLC0415 - too slow for help
 
-            _wait(check_selected_namespace(args))
+        _wait(lookup.check_selected_namespace(args))
+        if args.hpa and error.status == HTTPStatus.NOT_FOUND:
+            _wait(lookup.check_selected_hpa(args))
         raise
 
 
@@ -333,7 +374,9 @@ def _discard_logs() -> None:
 def _format_help(program: str) -> str:
     lines = []
     for title, group in _GROUPS.items():
-        lines += [f"{title}:", *(f"  {name:<10} {text}" for name, (_, text) in group.items()), ""]
+        # The plug-in is for a cluster's users. The controller runs under its own name.
+        names = [name for name in group if name != "run" or program == PROGRAM]
+        lines += [f"{title}:", *(f"  {name:<10} {group[name][1]}" for name in names), ""]
     return "\n".join(
         (
             f"usage: {program} COMMAND [FLAGS]",

@@ -23,9 +23,14 @@ if TYPE_CHECKING:
 def add_prometheus_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags that name a Prometheus and its credentials."""
     description = (
-        "By default, the installation's Prometheus or else the cluster's only one is used, without credentials."
+        "For metrics, create, doctor and rules. By default, the installation's Prometheus or else the cluster's only "
+        "one is used, without credentials."
     )
-    add_all(parser.add_argument_group("Prometheus", description), SERVER_FLAGS.values())
+    # A command sends too few queries to need a limit of its own.
+    concurrency = SERVER_FLAGS["concurrent_max"]
+    group = parser.add_argument_group("Prometheus connection", description)
+    add_all(group, (flag for flag in SERVER_FLAGS.values() if flag is not concurrency))
+    parser.set_defaults(prometheus_concurrency=concurrency.default)
 
 
 def add_workload_flags(parser: argparse.ArgumentParser) -> None:

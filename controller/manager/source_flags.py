@@ -188,8 +188,8 @@ _RULE_FLAGS: Final = {
     "series_age_max_s": Flag("--metrics-max-age", seconds, "10m0s", "how far back Prometheus series discovery looks"),
 }
 
-PROMETHEUS_FLAGS: Final = (*SERVER_FLAGS.values(), _NAN_AS_ZERO, *_RULE_FLAGS.values())
-"""The flags that `rules` shares with `run`."""
+RULES_COMMAND_FLAGS: Final = (_NAN_AS_ZERO, *_RULE_FLAGS.values())
+"""The flags that `rules` shares with `run`, in addition to the connection."""
 
 SOURCE_FLAGS: Final = (
     _SOURCE,
@@ -197,7 +197,8 @@ SOURCE_FLAGS: Final = (
     *_SAMPLE_FLAGS.values(),
     _QUERY_LABEL,
     _QUERY_MATCHER,
-    *PROMETHEUS_FLAGS,
+    *SERVER_FLAGS.values(),
+    *RULES_COMMAND_FLAGS,
 )
 
 

@@ -2,9 +2,11 @@
 
 import argparse
 from collections import defaultdict
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from controller.cli.connection_flags import add_builtin_flags, add_connection_flags, add_hpa_arguments, build_location
 from controller.cli.flags import add_output_flag
@@ -58,7 +60,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `doctor`."""
     add_hpa_arguments(parser, nargs="?", help="check only this HPA, such as web, shop/web or deployment/web")
     parser.add_argument("-A", "--all-namespaces", action="store_true", help="check all namespaces")
-    parser.add_argument("-v", "--verbose", action="store_true", help="also show the assumptions")
+    parser.add_argument("-v", "--verbose", action="store_true", help="also show repeated findings and the assumptions")
     add_output_flag(parser)
     add_prometheus_flags(parser)
     add_connection_flags(parser)
@@ -129,19 +131,21 @@ def build_report(snapshot: Snapshot, name: str = "") -> DoctorReport:
 def format_report(report: DoctorReport, width: int, *, verbose: bool = False) -> list[str]:
     """Return a block for each finding, the custom metrics, the other verdicts and a summary, for `width` columns."""
     if not report.hpas and not report.findings:
-        return ["no HPA found; to check other namespaces, use -n or -A"]
+        return ["no HPA found; to check another namespace, use -n"]
+
     lines = []
-    for item in report.findings:
-        lines += [f"{item.about}: {'problem' if item.severity == 'problem' else 'warning'}: {item.code}"]
-        text = f"possible cause: {item.text}" if item.is_inferred else item.text
-        lines += [*(f"  {line}" for line in (text, *item.format_fix())), ""]
+    for item, *repeats in [[item] for item in report.findings] if verbose else _group_repeats(report.findings):
+        lines += _format_finding(item, repeats)
+
     for metric in report.metrics if verbose else report.metrics[:_METRICS_SHOWN]:
         lines.append(f"{metric.hpa}: {metric.metric} is {metric.current} (target {metric.target})")
         lines += (f"    {format_promql(query)}" for query in metric.queries)
     if not verbose and len(report.metrics) > _METRICS_SHOWN:
         lines.append(f"… and {len(report.metrics) - _METRICS_SHOWN} more metrics; -v shows all")
     lines += (f"{key}: {text}" for key, texts in report.queries.items() for text in texts)
-    lines += [""] * bool(report.metrics or report.queries)
+    if report.metrics or report.queries:
+        lines.append("")
+
     lines += (f"not checked: {text}" for text in report.missing)
     explained: set[str] = set()
     for gap in report.unchecked:
@@ -150,15 +154,32 @@ def format_report(report: DoctorReport, width: int, *, verbose: bool = False) ->
             lines.append(f"not checked: {format_names(keys)}: {gap.reason}")
         explained |= set() if verbose else keys
     if verbose:
-        version = [f"checked with the rules of Kubernetes {report.kubernetes_version}"] * bool(
-            report.kubernetes_version
-        )
-        lines += (f"note: {text}" for text in (*report.notes, *version))
+        lines += (f"note: {text}" for text in report.notes)
+    if verbose and report.kubernetes_version:
+        lines.append(f"note: checked with the rules of Kubernetes {report.kubernetes_version}")
     if report.healthy:
         lines.append(f"no problem found: {format_names(report.healthy)}")
+
     problems = sum(item.severity == "problem" for item in report.findings)
     warnings = len(report.findings) - problems
     unchecked = {key for gap in report.unchecked for key in gap.hpas}
     summary = f"{problems} {plural('problem', problems)}, {warnings} {plural('warning', warnings)}"
-    summary += f"; not checked completely: {format_names(unchecked)}" if unchecked else ""
+    summary += f"; {len(unchecked)} not checked completely" if unchecked else ""
     return wrap_block([*lines, f"{report.hpas} {plural('HPA', report.hpas)}: {summary}"], width)
+
+
+def _group_repeats(findings: Sequence[ReportedFinding]) -> list[list[ReportedFinding]]:
+    """Group the warnings of one kind. Problems need their own evidence, so only identical ones are grouped."""
+    groups: defaultdict[object, list[ReportedFinding]] = defaultdict(list)
+    for item in findings:
+        groups[replace(item, about="") if item.severity == "problem" else item.code].append(item)
+    return list(groups.values())
+
+
+def _format_finding(item: ReportedFinding, repeats: Sequence[ReportedFinding]) -> list[str]:
+    severity = "problem" if item.severity == "problem" else "warning"
+    details = [f"possible cause: {item.text}" if item.is_inferred else item.text, *item.format_fix()]
+    if repeats:
+        subjects = ", ".join(dict.fromkeys(other.about for other in repeats))
+        details.append(f"{len(repeats)} more like this (-v shows each): {subjects}")
+    return [f"{item.about}: {severity}: {item.code}", *(f"  {line}" for line in details), ""]

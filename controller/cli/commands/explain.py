@@ -116,30 +116,27 @@ async def run(args: argparse.Namespace) -> int:
         nonlocal moment
         namespace, name = resolve_hpa(args, controller.namespace)
         path = f"/explain/{quote(namespace, safe='')}/{quote(name, safe='')}"
+
+        async def get(query: str) -> tuple[bytes, ExplainResponse]:
+            return await get_json(controller, f"{path}?{query}{detail}", ExplainResponse)
+
         if shown is not None or not (args.at or args.since):
-            body, response = await get_json(
-                controller, f"{path}?last={args.last if shown is None else 1}{detail}", ExplainResponse
-            )
-        else:
-            # Decisions are dated by the controller's clock, which differs from this machine's in a fast lab or with
-            # clock skew. If that changes the meaning of the time, the request is repeated.
-            moment = _guess_moment(args)
-            body, response = await get_json(
-                controller, f"{path}?{_format_query(args, moment)}{detail}", ExplainResponse
-            )
-            if response.history is None:
-                raise ResponseError(f"{controller.name}: version {response.version} cannot search by time; upgrade it")
-            try:
-                actual = parse_moment(args.at or args.since, parse_rfc3339(response.history.now) // 1_000_000)
-            except ValueError as error:
-                raise UsageError(f"{'--at' if args.at else '--since'}: {error}") from error
-            if abs(actual.start_ms - moment.start_ms) > _CLOCK_SKEW_MS or actual.span_ms != moment.span_ms:
-                moment = actual
-                body, response = await get_json(
-                    controller, f"{path}?{_format_query(args, moment)}{detail}", ExplainResponse
-                )
-        if not response.syncs and response.history is None:
-            raise ResponseError(f"{controller.name}: no recent sync of {namespace}/{name}")
+            body, response = await get(f"last={args.last if shown is None else 1}")
+            if not response.syncs and response.history is None:
+                raise ResponseError(f"{controller.name}: no recent sync of {namespace}/{name}")
+            return body, response
+
+        guess = _guess_moment(args)
+        body, response = await get(_format_query(args, guess))
+        if response.history is None:
+            raise ResponseError(f"{controller.name}: version {response.version} cannot search by time; upgrade it")
+
+        # Decisions are dated by the controller's clock, which differs from this machine's in a fast lab or with
+        # clock skew. If that changes the meaning of the time, the request is repeated.
+        moment = _parse_moment_at(args, response.history.now)
+        if abs(moment.start_ms - guess.start_ms) > _CLOCK_SKEW_MS or moment.span_ms != guess.span_ms:
+            return await get(_format_query(args, moment))
+        moment = guess
         return body, response
 
     async for body, response in poll(build_location(args), fetch, watch=args.watch, on_error=print_retry):
@@ -164,6 +161,13 @@ def _guess_moment(args: argparse.Namespace) -> Moment:
         return parse_moment(args.at or args.since, time.time_ns() // 1_000_000)
     except FutureTimeError:
         return Moment(10**15, 1)
+
+
+def _parse_moment_at(args: argparse.Namespace, now: str) -> Moment:
+    try:
+        return parse_moment(args.at or args.since, parse_rfc3339(now) // 1_000_000)
+    except ValueError as error:
+        raise UsageError(f"{'--at' if args.at else '--since'}: {error}") from error
 
 
 def _format_query(args: argparse.Namespace, moment: Moment) -> str:
@@ -269,19 +273,25 @@ def _render_sync(response: ExplainResponse, width: int, *, verbose: bool) -> Ite
     yield Text.assemble((response.hpa, "bold"), f"  {format_local(at_ms)}")
     yield from render([explained.summary if explained else sync.why], _choose_color(sync))
     if explained is None:
+        yield from render((f"note: {note}" for note in response.notes), "yellow")
         return
+
     diagnosis = list(_format_diagnosis(explained, verbose=verbose))
     yield from render(diagnosis)
-    yield from render([f"not applied: {explained.not_written}"] * bool(explained.not_written), "yellow")
+    if explained.not_written:
+        yield from render([f"not applied: {explained.not_written}"], "yellow")
+
     said = "\n".join((explained.summary, *diagnosis))
     for title, lines in _list_sections(explained, verbose=verbose):
         # A metric's error may be the text of a finding, and an extension's message may be the headline.
         if new := [line for line in lines if is_verbatim(f"  {line}") or not _is_repeated(line, said)]:
             yield from (Text(""), *render([title], "bold"), *render(f"  {line}" for line in new))
+
     notes = [*(cause.text for cause in explained.causes if cause.code == Code.PROMETHEUS_NOT_EXAMINED), *response.notes]
     if verbose:
         notes += (*explained.notes, f"decided with the rules of Kubernetes {explained.kubernetes_version}")
-    yield from render([""] * bool(notes) + [f"note: {note}" for note in notes], "yellow")
+    if notes:
+        yield from render(["", *(f"note: {note}" for note in notes)], "yellow")
 
 
 def _is_repeated(line: str, said: str) -> bool:
@@ -293,11 +303,15 @@ def _format_diagnosis(explained: Explanation, *, verbose: bool) -> Iterator[str]
     """Yield each cause that the headline does not name, its fix, and the error unless a cause explains it."""
     causes = [cause for cause in explained.causes if cause.code != Code.PROMETHEUS_NOT_EXAMINED]
     for cause in causes:
-        label = "possible cause" if cause.is_inferred else "problem" if cause.severity == "problem" else "warning"
+        label = "problem" if cause.severity == "problem" else "warning"
+        if cause.is_inferred:
+            label = "possible cause"
         if cause.text not in explained.summary:
             yield from ("", f"{label}: {cause.text} [{cause.code}]")
         yield from (f"  {line}" for line in cause.format_fix())
-    if not explained.error or any(cause.severity == "problem" and cause.link != "response" for cause in causes):
+
+    is_diagnosed = any(cause.severity == "problem" and cause.link != "response" for cause in causes)
+    if not explained.error or is_diagnosed or explained.error in explained.summary:
         return
     if not verbose or not any(metric.error for metric in explained.metrics):
         yield from ("", f"error: {explained.error}")
@@ -310,10 +324,11 @@ def _list_sections(explained: Explanation, *, verbose: bool) -> Iterator[tuple[s
     yield "What would change the result", format_alternatives(explained)
     if verbose:
         yield from list_steps(explained)
-        yield "API requests and data age", (*_format_requests(explained.requests), *_format_ages(explained.metrics))
+        if not explained.is_from_status:
+            yield "API requests and data age", (*_format_requests(explained.requests), *_format_ages(explained.metrics))
         return
     for metric in explained.metrics:  # Only the user knows whether a query measures the right thing.
-        for query in metric.queries:
+        for query in () if metric.guards else metric.queries:
             yield f"Query for {metric.name}", [f"  {format_promql(query.promql)}"]
     yield "Extensions", explained.extensions
 
@@ -336,6 +351,8 @@ def _format_requests(requests: RequestCounts) -> Iterator[str]:
 
 def _format_ages(metrics: tuple[MetricExplanation, ...]) -> Iterator[str]:
     for metric in metrics:
+        if metric.guards:
+            continue
         if metric.ages_s is None:
             if metric.present_age_s is not None:
                 yield f"{metric.name}: the oldest sample is now {metric.present_age_s:g} s old{_format_origin(metric)}"
@@ -356,5 +373,5 @@ def _format_origin(metric: MetricExplanation) -> str:
 
 def _choose_color(sync: SyncReport) -> str:
     if sync.desired is None:
-        return "red"
+        return "yellow" if sync.explained and not sync.explained.error else "red"
     return "green" if sync.scaled_to is not None else ""

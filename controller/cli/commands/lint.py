@@ -37,7 +37,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         metavar="RULE",
         help="hide the warnings of a rule, such as replicas-set (repeatable or comma-separated)",
     )
-    add_output_flag(parser)
+    add_output_flag(parser, wide="one line per finding")
     add_emulated_version_flag(parser)
     parser.add_argument(
         "--feature-gates",

@@ -17,7 +17,7 @@ USAGE: Final = "TYPE/NAME [--match TEXT] [FLAGS]"
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `metrics`."""
     parser.add_argument("--match", default="", metavar="TEXT", help="list any series whose name contains this text")
-    add_output_flag(parser)
+    add_output_flag(parser, wide="with the queries")
     add_no_headers_flag(parser)
     add_workload_flags(parser)
 

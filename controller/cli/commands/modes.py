@@ -57,6 +57,7 @@ async def run(args: argparse.Namespace) -> int:
         raise UsageError(f"{args.command}: specify namespaces or --all, not both")
     if action != "modes" and not namespaces and not args.all:
         raise UsageError(f"{args.command}: specify namespaces or --all")
+
     result = await run_command(build_location(args), args.modes_configmap, action, namespaces, dry_run=args.dry_run)
     _print_modes(args, result, namespaces if action == "modes" else [])
     if args.dry_run:
@@ -92,12 +93,14 @@ def _report_problems(args: argparse.Namespace, command: str, result: "ModesResul
         print_error(f"warning: invalid entry, treated as freeze: {printable(problem)}", EXIT_OK)
     for name in result.unverified:
         print_error(f"warning: you lack permission to check that namespace {name} exists", EXIT_OK)
+
     if command not in ("modes", "freeze") and namespaces and modes.default == "freeze":
         message = f"all namespaces are still frozen; run {_mention_unfreeze(args, '--all')} to end the global freeze"
         code = print_error(message, EXIT_FAILED if command == "unfreeze" else EXIT_OK)
     elif command == "unfreeze" and not namespaces and modes.frozen:
         message = f"still frozen: {', '.join(modes.frozen)}; run {_mention_unfreeze(args, 'NAMESPACE')} for each"
         code = print_error(message, EXIT_OK if result.has_changed else EXIT_FAILED)
+
     if not result.is_watched:
         # Modes may be prepared before an installation, but a freeze must never falsely appear to work.
         code = print_error(

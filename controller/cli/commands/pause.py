@@ -2,6 +2,7 @@
 
 import argparse
 import time
+from http import HTTPStatus
 from typing import Final
 
 import msgspec
@@ -51,6 +52,7 @@ async def run(args: argparse.Namespace) -> int:
     if args.command == "pause":
         pause = Pause(args.direction, format_rfc3339(time.time_ns() + args.duration_ns) if args.duration_ns else None)
         value = f"{{direction: {pause.direction}" + (f', until: "{pause.until}"}}' if pause.until else "}")
+
     body = msgspec.json.encode({"metadata": {"annotations": {f"{PREFIX}pause": value}}})
     async with connect_cluster(build_location(args), AlwaysLeading()) as (connection, client):
         namespace, name = resolve_hpa(args, connection.config.namespace)
@@ -70,9 +72,10 @@ async def run(args: argparse.Namespace) -> int:
                 RequestClass.STATUS,
             )
         except NotFound as error:
-            raise ResponseError(f"HPA {namespace}/{name} not found; check the name and --namespace") from error
+            raise ResponseError(f"HPA {namespace}/{name} not found", HTTPStatus.NOT_FOUND) from error
         except DecodeError as error:
             raise UnreachableError(str(error)) from error
+
     if args.output != "text":
         print_object(response, args.output)
     else:

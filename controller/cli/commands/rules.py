@@ -2,6 +2,7 @@
 
 import argparse
 from collections.abc import Iterator
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from controller.api.codec.errors import DecodeError
@@ -11,9 +12,9 @@ from controller.cli.connection_flags import add_connection_flags, add_hpa_argume
 from controller.cli.flags import add_no_headers_flag, add_output_flag
 from controller.cli.hints import qualify_commands
 from controller.cli.output import format_table, print_error, print_lines, print_object
-from controller.cli.prometheus_flags import find_prometheus
+from controller.cli.prometheus_flags import add_prometheus_flags, find_prometheus
 from controller.kube.errors import NotFound
-from controller.manager.source_flags import PROMETHEUS_FLAGS
+from controller.manager.source_flags import RULES_COMMAND_FLAGS
 from controller.metrics.options import FAMILIES, PROMETHEUS, ServerSettings, SourceSettings
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.rules import AdapterRules, parse_rules, read_rules
@@ -34,7 +35,8 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     add_hpa_arguments(parser, nargs="?", help="run the queries of this HPA (default: list all metrics)")
     add_output_flag(parser)
     add_no_headers_flag(parser)
-    add_all(parser.add_argument_group("Prometheus"), PROMETHEUS_FLAGS)
+    add_all(parser, RULES_COMMAND_FLAGS)
+    add_prometheus_flags(parser)
     add_connection_flags(parser)
 
 
@@ -96,7 +98,7 @@ async def _evaluate(args: argparse.Namespace, rules: AdapterRules, installed: "S
                 RequestClass.DISCOVERY,
             )
         except NotFound:
-            raise ResponseError(f"HPA {namespace}/{name} not found; check the name and --namespace") from None
+            raise ResponseError(f"HPA {namespace}/{name} not found", HTTPStatus.NOT_FOUND) from None
         hpa, _ = decode_watched_autoscaler(body)
         if hpa.problem:
             raise CommandError(f"cannot decode HPA {hpa.key}: {hpa.problem}")

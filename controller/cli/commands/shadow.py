@@ -32,7 +32,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         "--last",
         type=int_between(0, LAST_MAX),
         metavar="N",
-        help=f"number of recent differences to show (default {LAST_DEFAULT}, or all with -o json)",
+        help=f"number of recent differences to show (default: {LAST_DEFAULT} that matter, or all with -o json)",
     )
     parser.add_argument("-A", "--all-namespaces", action="store_true", help="include all namespaces (the default)")
     add_output_flag(parser)
@@ -49,7 +49,10 @@ async def run(args: argparse.Namespace) -> int:
     async with connect_controller(build_location(args)) as controller:
         body, comparison = await get_json(controller, PATH, ShadowResponse)
         own_namespace = controller.namespace
-    hpa = "/".join(resolve_hpa(args, own_namespace)) if args.hpa else args.namespace and f"{args.namespace}/"
+
+    hpa = f"{args.namespace}/" if args.namespace else ""
+    if args.hpa:
+        hpa = "/".join(resolve_hpa(args, own_namespace))
     if not _filter(comparison, hpa, 0).hpas:
         await check_selected_namespace(args)
     if args.output != "text":
@@ -59,6 +62,8 @@ async def run(args: argparse.Namespace) -> int:
         print_lines(*list(_format_table(_filter(comparison, hpa, 0)))[1:])
     else:
         width = get_width() if sys.stdout.isatty() else 120
+        if args.last is None:
+            comparison = _drop_value_differences(comparison)
         print_lines(*format_comparison(comparison, hpa, LAST_DEFAULT if args.last is None else args.last, width))
     selected = _filter(comparison, hpa, 0)
     return EXIT_OK if selected.agreeing and not selected.objections else EXIT_FAILED
@@ -77,6 +82,12 @@ def _filter(response: ShadowResponse, hpa: str, last: int | None) -> ShadowRespo
         objections={key: text for key, text in response.objections.items() if _matches(hpa, key)},
         agreeing=tuple(key for key in response.agreeing if _matches(hpa, key)),
     )
+
+
+def _drop_value_differences(response: ShadowResponse) -> ShadowResponse:
+    """Drop the differences that only come from reading a metric at another moment. They are still counted."""
+    latest = (item for item in response.latest if item.kind != "input" or has_replica_difference(item.fields))
+    return msgspec.structs.replace(response, latest=tuple(latest))
 
 
 def format_comparison(response: ShadowResponse, hpa: str, last: int, width: int) -> Iterator[str]:
@@ -99,12 +110,16 @@ def format_comparison(response: ShadowResponse, hpa: str, last: int, width: int)
         yield ""
     if not hpas:
         return
+
     compared = response.comparisons - response.differences.extension
     differing = sum(item.replica_differences for item in hpas)
     agreeing = compared - differing - response.differences.failed
     # Round down, so that 100% means that every decision agrees.
     share = f"{1000 * agreeing // compared / 10:.1f}%" if compared else "none"
-    yield f"{agreeing} of {compared} decisions agree on desired replicas ({share})"
+    if response.objections and agreeing == compared > 0:
+        yield f"The {compared} {plural('decision', compared)} compared so far had the same desired replicas."
+    else:
+        yield f"{agreeing} of {compared} decisions agree on desired replicas ({share})"
     if status_only := response.differences.input + response.differences.logic - differing:
         yield f"Other status fields differ in {status_only} of these."
     if by_extension := response.differences.extension:

@@ -5,6 +5,7 @@ import shutil
 import sys
 import textwrap
 from collections.abc import Callable, Iterator, Sequence
+from http import HTTPStatus
 from itertools import accumulate
 from typing import Final
 from urllib.parse import urlencode
@@ -48,7 +49,7 @@ _SHRINK_STEPS: Final = (
 """The order in which a narrow terminal reduces columns, and to which width. A width of 0 hides the column."""
 
 _NOTE_LINES_MAX: Final = 3
-_ERROR_COLUMNS_MAX: Final = 120
+_ERROR_COLUMNS_MAX: Final = 90
 
 _MINUTE: Final = 60
 _HOUR: Final = 60 * _MINUTE
@@ -91,7 +92,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         "scaled is the last scale time, and data is the sample age",
     )
     parser.add_argument("-w", "--watch", action="store_true", help="refresh the list continuously")
-    add_output_flag(parser)
+    add_output_flag(parser, wide="with the age of the data, the lag and whole errors")
     add_no_headers_flag(parser)
     add_connection_flags(parser)
     add_builtin_flags(parser)
@@ -109,16 +110,21 @@ async def run(args: argparse.Namespace) -> int:
 
     async def fetch(controller: ControllerClient) -> tuple[bytes, TopResponse]:
         nonlocal namespace
-        namespace, name = (
-            resolve_hpa(args, controller.namespace) if args.hpa else (args.namespace or controller.namespace, "")
-        )
-        namespace = "" if args.all_namespaces else namespace
+        namespace = args.namespace or controller.namespace
+        name = ""
+        if args.hpa:
+            namespace, name = resolve_hpa(args, controller.namespace)
+        if args.all_namespaces:
+            namespace = ""
+
         query = {"namespace": namespace, "labelSelector": args.selector}
         encoded = urlencode({name: value for name, value in query.items() if value})
         body, response = await get_json(controller, f"{PATH}?{encoded}" if encoded else PATH, TopResponse)
         rows = sort_rows([row for row in response.rows if name in ("", row.name)], args.sort_by)
         if name and not rows and not response.partial:
-            raise ResponseError(f"HPA {name} not found {_describe_scope(namespace, args.selector)}")
+            raise ResponseError(
+                f"HPA {name} not found {_describe_scope(namespace, args.selector)}", HTTPStatus.NOT_FOUND
+            )
         return body, qualify_commands(replace(response, rows=tuple(rows)), args)
 
     def show_stale(reason: str) -> None:
@@ -146,16 +152,20 @@ async def run(args: argparse.Namespace) -> int:
 def _show(args: argparse.Namespace, response: TopResponse, namespace: str, *, warning: str = "") -> None:
     size = shutil.get_terminal_size((120, 40))
     is_full_screen = args.watch and sys.stdout.isatty()
-    warnings = [warning] * bool(warning) + [f"partial: {response.partial}"] * bool(response.partial)
     # Like kubectl, do not truncate piped or wide output.
     width = size.columns if is_full_screen or (sys.stdout.isatty() and not args.wide) else _PIPED_COLUMNS
     rows = response.rows[: size.lines] if is_full_screen else response.rows
     header, *entries = render_table(rows, width, namespaced=not namespace, wide=args.wide)
+    lines = [header] if rows and not args.no_headers else []
+
+    warnings = [warning] if warning else []
+    if response.partial:
+        warnings.append(f"partial: {response.partial}")
     if not rows:
         warnings.append(f"no HPAs found {_describe_scope(namespace, args.selector)}")
-    lines = [header] if rows and not args.no_headers else []
-    if rows and response.gates and not args.no_headers:
+    elif args.wide and response.gates and not args.no_headers:
         warnings.append(f"rules of Kubernetes {response.gates.version}")
+
     if is_full_screen:
         lines[:0] = [Text(_truncate(text, width), style="yellow") for text in (*warnings, *response.notes[:1])]
         heights = accumulate(entry.plain.count("\n") + 1 for entry in entries)
@@ -166,6 +176,7 @@ def _show(args: argparse.Namespace, response: TopResponse, namespace: str, *, wa
     lines += entries
     if hidden := len(response.rows) - len(entries):
         lines.append(Text(f"… and {hidden} more", style="bold"))
+
     if is_full_screen:
         sys.stdout.write(_CLEAR_SCREEN)
     if not sys.stdout.isatty():
@@ -198,16 +209,16 @@ def render_table(rows: Sequence[Row], width: int, *, namespaced: bool, wide: boo
     for title, minimum in _SHRINK_STEPS:
         excess = _measure(widths) - width
         if excess > 0 and widths.get(title, 0) > minimum:
-            widths[title] = minimum and max(minimum, widths[title] - excess)
+            widths[title] = max(minimum, widths[title] - excess) if minimum else 0
     # Hiding a column can free more room than was needed.
     widths["METRIC"] = min(metric_width, widths["METRIC"] + max(width - _measure(widths), 0))
 
     def join(values: dict[str, str]) -> str:
         return "  ".join(_truncate(values[title] or "-", size).ljust(size) for title, size in widths.items() if size)
 
-    notes = [_format_note(row) for row in rows]
+    notes = [_format_note(row, wide=wide) for row in rows]
     has_note_column = any(notes) and len(join(header)) + 2 + max(map(len, notes)) <= width
-    yield Text((join(header) + "  NOTE" * has_note_column).rstrip(), style="bold")
+    yield Text(f"{join(header)}  NOTE" if has_note_column else join(header).rstrip(), style="bold")
     for row, values, note in zip(rows, cells, notes, strict=True):
         if has_note_column:
             lines = [f"{join(values)}  {note or '-'}"]
@@ -258,8 +269,16 @@ def format_age(seconds: float | None) -> str:
     return f"{int(seconds)}s"
 
 
-def _format_note(row: Row) -> str:
-    notes = [_truncate(row.cause or row.error, _ERROR_COLUMNS_MAX)] if row.error else []
+def _shorten_error(error: str) -> str:
+    """Drop the wrappers of a long error, such as `failed to get cpu utilization: `. Its cause comes last."""
+    while len(error) > _ERROR_COLUMNS_MAX and ": " in error:
+        error = error.partition(": ")[2]
+    return _truncate(error, _ERROR_COLUMNS_MAX)
+
+
+def _format_note(row: Row, *, wide: bool) -> str:
+    cause = row.cause or row.error
+    notes = [cause if wide else _shorten_error(cause)] if cause else []
     if row.twin:
         notes.insert(0, "also scaled by another hpa-controller")
     if row.not_written:
@@ -270,6 +289,6 @@ def _format_note(row: Row) -> str:
 def _choose_style(row: Row) -> str:
     if row.limited_by in ("failed", "error"):
         return "red"
-    if row.limited_by == "max" or row.not_written or row.twin:
+    if row.limited_by in ("max", "paused", "guard") or row.not_written or row.twin:
         return "yellow"
     return "green" if row.desired is not None and row.desired != row.replicas else ""

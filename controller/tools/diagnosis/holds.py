@@ -1,6 +1,5 @@
 """Rules about what holds the replica count on purpose: a pause or a guard. The status is their evidence."""
 
-import shlex
 from collections.abc import Iterator
 
 from controller.api.spec import Autoscaler
@@ -8,6 +7,7 @@ from controller.api.status import Status
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.guards import describe_closed_guard
+from controller.tools.shell import kubectl, mention
 from controller.tools.status import describe_active_pause, list_failed_metrics
 
 
@@ -20,7 +20,7 @@ def check_pause(hpa: Autoscaler, status: Status) -> Iterator[Finding]:
 
 def suggest_resume(hpa: Autoscaler) -> str:
     """Return the remedy for a pause."""
-    return f"to end the pause, run `kubectl hpa resume {shlex.quote(hpa.key)}`"
+    return f"to end the pause, run {mention(kubectl('hpa', 'resume', hpa.key))}"
 
 
 def check_guards(hpa: Autoscaler, status: Status) -> Iterator[Finding]:

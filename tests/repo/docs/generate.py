@@ -11,7 +11,7 @@ import sys
 
 import yaml
 
-from controller.cli.main import COMMANDS, EXAMPLES, build_parser
+from controller.cli.main import COMMANDS, EXAMPLES, build_parser, list_own_groups
 from tests.repo.chart.values_reference import render_reference
 from tests.support.chart import CHART, ROOT
 
@@ -37,7 +37,7 @@ def render_cli() -> str:
         examples = (f"# {text}\n{parser.prog} {arguments}".rstrip() for text, arguments in EXAMPLES[command].items())
         blocks += [f"## {command}", _escape(parser.description or ""), f"```text\n{usage}\n```"]
         blocks.append("```sh\n{}\n```".format("\n\n".join(examples)))
-        for group in parser._action_groups:
+        for group in list_own_groups(parser):
             actions = [item for item in group._group_actions if item.dest != "help" and item.help != argparse.SUPPRESS]
             if actions:
                 blocks.append(_escape(group.description or ""))

@@ -18,7 +18,7 @@ from controller.util.flags import output_file
 from tests.support.cli import run_cli
 from tests.unit.tools.lint.manifests import v2
 
-WITHOUT_OUTPUT = {"run", "completion", "dashboard"}
+WITHOUT_OUTPUT = {"run", "completion", "dashboard", "options"}
 
 
 @pytest.fixture(autouse=True)
@@ -40,8 +40,8 @@ def test_help_has_valid_examples(command: str) -> None:
 def test_shared_flags_are_uniform(command: str) -> None:
     actions = build_parser(command)._actions
     flags = {name: action for action in actions for name in action.option_strings or [action.dest]}
-    assert "-o" not in flags if command in WITHOUT_OUTPUT else flags["-o"].choices == OUTPUT_FORMATS
-    if "--kubeconfig" in flags and command != "run":
+    assert "-o" not in flags if command in WITHOUT_OUTPUT else set(flags["-o"].choices or ()) >= set(OUTPUT_FORMATS)
+    if "--kubeconfig" in flags and command not in ("run", "options"):
         assert {"-n", "--context", "--as", "--request-timeout"} <= flags.keys()
     if "-f" in flags:
         assert "-R" in flags
@@ -92,7 +92,7 @@ def test_names_are_completed_by_kubectl_without_importing_a_command(tmp_path: Pa
     )
     command = [sys.executable, "-c", script, "__complete", "explain", "--context", "lab", "shop/"]
     output = subprocess.check_output(command, env=os.environ | {"PATH": str(tmp_path)}, text=True, timeout=300)  # noqa: S603
-    words = ("get", "hpa", "--output=name", "--namespace=shop", "--context=lab")
+    words = ("get", "horizontalpodautoscalers", "--output=name", "--namespace=shop", "--context=lab")
     assert output.split() == [*(f"shop/x{word}" for word in words), ":4", "set()"]
 
 
