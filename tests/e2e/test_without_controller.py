@@ -76,7 +76,7 @@ async def test_commands_match_builtin_controller_and_only_read(tmp_path: Path) -
         [sync] = explained["syncs"]
         assert "2 of the 6 selected pods belong to Deployment indexer" in sync["explained"]["causes"][0]["text"]
         assert sync["explained"]["summary"].startswith("Kept 4 replicas")
-        assert all(unknown in explained["notes"][0] for unknown in ("stabilization history", "flags"))
+        assert explained["notes"] == ["estimated from the HPA's status"]
 
         history = (await run("explain", "worker", "--since=1h"))["history"]
         [rescale] = (entry for entry in history["entries"] if entry["kind"] == "up")
@@ -88,7 +88,7 @@ async def test_commands_match_builtin_controller_and_only_read(tmp_path: Path) -
             ("web", 4, "102%"),
             ("worker", 3, "9.667"),
         ]
-        assert "used the value in the HPA's status" in top["notes"][-1]
+        assert top["notes"] == ["estimated from the HPA's status"]
 
         findings = (await run("doctor", status=1))["findings"]
         assert [(item["about"], item["code"]) for item in findings] == [(f"{namespace}/web", "foreign-pods")]

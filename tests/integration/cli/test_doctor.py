@@ -54,7 +54,10 @@ def diagnose(cluster: FakeCluster, responses: dict[str, Any]) -> tuple[list[str]
         **responses,
     }
     report = json.loads(run_cli("doctor", "-o=json", cluster.flag("shop")).output)
-    return [finding["code"] for finding in report["findings"]], [*report["missing"], *report["notes"][1:]]
+    return [finding["code"] for finding in report["findings"]], [
+        *report["missing"],
+        *(note for note in report["notes"] if "was not used" in note),
+    ]
 
 
 ROLLOUT = {
@@ -159,6 +162,6 @@ def test_suggested_commands_select_the_same_cluster(cluster: FakeCluster, contro
     controller.duplicates.add("shop/web")
     diagnose(cluster, {})
     flags = cluster.flag("shop"), "--context=fake"
-    for command in ("doctor", "doctor -ojson", "doctor nope", "top -ojson deployment/nope"):
+    for command in ("doctor", "doctor -ojson"):
         result = run_cli(*command.split(), *flags)
         assert f" -A {' '.join(flags)}`" in " ".join((result.output + result.errors).split()), command

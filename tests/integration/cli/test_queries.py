@@ -63,7 +63,7 @@ def test_top_shows_state_of_each_hpa(cluster: FakeCluster) -> None:
     assert "maxReplicas is missing" in broken
     assert web.split() == ["shop/web", "Deployment/web", "CPU", "90%/60%", "1", "10", "3→5", "-", ANY, "-"]
     assert "LAG" in run_cli("top", "-A", "-owide", cluster.flag()).lines[0]
-    run_cli("top", "shop/typo", cluster.flag()).assert_error(1, "HPA typo not found")
+    run_cli("top", "shop/typo", cluster.flag()).assert_error(1, "typo not found")
     rows = json.loads(run_cli("top", "-n=shop", "-o=json", cluster.flag()).output)["rows"]
     assert [(row["name"], row["twin"]) for row in rows] == [("api", True), ("broken", False), ("web", False)]
 

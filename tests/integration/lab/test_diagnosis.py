@@ -67,7 +67,7 @@ def test_cause_and_remedy(
         output = (await run(harness, "explain", name)).output
         text = " ".join(output.split())
         assert len(re.findall(cause, text)) == 1
-        assert ("computed locally" in text) == is_local
+        assert ("estimated from the HPA's status" in text) == is_local
         assert "first error is" not in text
         assert "with maxReplicas" not in text
         assert "set resources.requests" not in text
@@ -109,13 +109,14 @@ def test_commands_need_only_the_kubeconfig(monkeypatch: pytest.MonkeyPatch) -> N
             assert "note" not in doctor.output
             assert max(len(line) for line in doctor.lines if not line.startswith(" " * 4)) <= 80  # Queries stay whole.
             remote = await run(harness, "top")
-            assert [line.partition(": ")[2] for line in remote.errors.splitlines()] == ["rules of Kubernetes 1.37"]
+            assert not remote.errors
 
             set_introspection_address(harness.lab.kubeconfig, "")
             local = await run(harness, "top")
             assert [line.split()[0] for line in local.lines] == [line.split()[0] for line in remote.lines]
-            assert "stabilization history" in local.errors
-            (await run(harness, "explain", "nope")).assert_error(1, "HPA shop/nope not found")
+            assert local.errors == "hpa-controller: note: estimated from the HPA's status\n"
+            (await run(harness, "explain", "hpa", "wbe")).assert_error(1, "HPA shop/wbe not found; did you mean web?")
+            (await run(harness, "top", "web", "-n=default")).assert_error(1, "did you mean shop/web?")
 
     run_in_virtual_time(main)
 
@@ -133,12 +134,12 @@ def test_unwatched_namespace_is_computed_locally(tmp_path: Path) -> None:
             for command in (("explain", "api"), ("top",), ("doctor",)):
                 result = await run(harness, *command, "-n=shop", *["-v"] * (command == ("doctor",)))
                 assert "mesh-proxy" in result.output
-                assert "computed locally" in result.output + result.errors
+                assert "estimated from the HPA's status" in result.output + result.errors
                 assert "--namespaces=default" in result.output + result.errors
             assert "--namespaces=default" in (await run(harness, "top", "-A")).errors
             address = f"--introspection-address={harness.activity.introspection_address()}"
             (await run(harness, "explain", "shop/api", address)).assert_error(3, "--namespaces=default")
-            assert "computed locally" not in (await run(harness, "explain", "default/api")).output
+            assert "estimated from the HPA's status" not in (await run(harness, "explain", "default/api")).output
 
     run_in_virtual_time(main)
 

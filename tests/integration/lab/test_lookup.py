@@ -7,6 +7,7 @@ import pytest
 from controller.cli.commands import completion as completion_command
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.scenarios import CPU, build_scenario
+from tests.support.chart import ROOT
 from tests.support.cli import run_cli
 from tests.support.lab.clock import run_in_virtual_time
 
@@ -14,6 +15,8 @@ from tests.support.lab.clock import run_in_virtual_time
 def test_commands_resolve_workloads_names_and_unknown_namespaces(monkeypatch: pytest.MonkeyPatch) -> None:
     # A busy machine would exceed the time that a shell may wait for a completion.
     monkeypatch.setattr(completion_command, "_COMPLETION_TIMEOUT_S", 300.0)
+
+    monkeypatch.chdir(ROOT)
 
     def check(kubeconfig: str) -> None:
         for workload in ("deployment/web", "deploy/web", "deployments.apps/web"):
@@ -23,6 +26,16 @@ def test_commands_resolve_workloads_names_and_unknown_namespaces(monkeypatch: py
             assert run_cli("__complete", "explain", kubeconfig, word).lines == [completion, ":4"]
         for words, names in ((("gone/",), []), (("-n", "gone", ""), []), (("-n", "default", ""), ["web"])):
             assert run_cli("__complete", "explain", kubeconfig, *words).lines == [*names, ":4"]
+        assert run_cli("resume", "-n", "default", "deploy", "web", kubeconfig).code == 0
+        for words, names in (
+            (("explain", "-n", "def"), ["default"]),
+            (("create", ""), ["deployment/web"]),
+            (("metrics", "deploy/"), ["deploy/web"]),
+            (("create", "deployment/web", "--metric", ""), []),
+            (("top", "--context", ""), ["lab"]),
+            (("doctor", "--prometheus-ca-file", "README"), ["README.md"]),
+        ):
+            assert run_cli("__complete", words[0], kubeconfig, *words[1:]).lines == [*names, ":4"]
         for command in ("top", "doctor", "freeze", "modes", "explain web", "pause web", "explain deploy/web"):
             run_cli(*command.split(), "-n=gone", kubeconfig).assert_error(2, "namespace gone not found")
 

@@ -25,7 +25,7 @@ def test_commands_name_rules_and_accept_builtin_flags(monkeypatch: pytest.Monkey
 
             async def check_rules(version: str, *flags: str) -> None:
                 for command in COMMANDS:
-                    result = await run(harness, *command, *flags, *["-v"] * (command != ("top",)))
+                    result = await run(harness, *command, *flags, "-o=wide" if command == ("top",) else "-v")
                     assert f"rules of Kubernetes {version}" in result.output + result.errors, command
 
             async def explain(*flags: str) -> Any:

@@ -179,7 +179,7 @@ def test_excluded_pods_are_listed() -> None:
     )
     inputs = SyncInputs(hpa(cpu(60)), observation(scale(5), usage(900, 900, 900, 900), pods=target_pods), PAST, now())
     report = explain_sync(inputs, None)
-    assert "45% over all pods" in report.summary
+    assert "or 45% once 2 pods without metrics count" in report.summary
     [metric] = report.metrics
     assert metric.pods_used == 2
     assert [(item.name, item.group, item.assumed) for item in metric.pods] == [

@@ -1,0 +1,136 @@
+"""A status gives the same state as the sync that wrote it, and guards and pauses are shown as such."""
+
+from collections.abc import Iterator, Sequence
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from controller.algorithm.decision import conclude, decide
+from controller.algorithm.history import History
+from controller.algorithm.record import SyncRecord
+from controller.algorithm.result import Written
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.observed import ReadFailure, Reading
+from controller.api.spec import Autoscaler, Behavior
+from controller.api.status import Status
+from controller.tools.explain.report import explain_sync
+from controller.tools.explain.response import format_alternatives, list_steps
+from controller.tools.explain.status import Facts, build_status_headline
+from controller.tools.status import summarize_status
+from controller.tools.summary import HpaState, summarize
+from tests.support import builders as b
+
+BACKLOG = b.external_metric(average_milli=1000)
+GUARD = b.external_metric(average_milli=1000, name="backlog_guard")
+OPEN = b.series(0)
+CLOSED = b.series()
+BLOCKED = "scale-down is blocked because the data of backlog is incomplete"
+
+
+def run_syncs(hpa: Autoscaler, replicas: int, readings: Sequence[Sequence[Reading]]) -> Iterator[SyncRecord]:
+    """Sync once a minute, and apply each rescale."""
+    history = History()
+    status = Status()
+    for number, read in enumerate(readings):
+        now = b.now(60 * number)
+        observation = b.observation(b.scale(replicas), *read, status=status)
+        decision = decide(hpa, observation, history, now)
+        write = Written() if decision.rescales else None
+        result = conclude(hpa, status, decision, write, now)
+        stored = HorizontalPodAutoscaler(hpa.namespace, hpa.name, "uid", "1", hpa.spec, status)
+        yield SyncRecord(stored, observation, history, now, decision, write, result, now, settings=hpa.settings)
+        history = result.history
+        status = result.status
+        replicas = result.scaled_to or replicas
+
+
+def read_facts(sync: SyncRecord) -> Facts:
+    hpa = sync.inputs.autoscaler
+    state = summarize_status(hpa, sync.result.status, sync.now.wall_ns)
+    assert state is not None
+    return Facts(hpa, sync.result.status, state)
+
+
+def describe(state: HpaState) -> tuple[object, ...]:
+    point = state.point
+    return point.current, point.desired, point.scaled_to, point.metrics, bool(state.error), point.extensions
+
+
+rules = st.builds(
+    b.rules,
+    st.builds(b.by_pods, st.integers(1, 8)),
+    window_s=st.sampled_from((0, 120, 600)),
+    select=st.sampled_from(("Max", "Max", "Disabled")),
+)
+demands = st.integers(0, 15).map(lambda pods: b.series(pods * 1000)) | st.just(ReadFailure("down"))
+
+
+@given(
+    bounds=st.tuples(st.integers(1, 4), st.integers(4, 10)),
+    behavior=st.none() | st.builds(b.behavior, up=rules, down=rules),
+    pause=st.sampled_from((None, None, "up", "down", "both")),
+    is_guarded=st.booleans(),
+    replicas=st.integers(0, 12),
+    readings=st.lists(st.tuples(demands, st.sampled_from((OPEN, OPEN, CLOSED))), min_size=1, max_size=12),
+)
+def test_status_tells_what_the_sync_did(
+    *,
+    bounds: tuple[int, int],
+    behavior: Behavior | None,
+    pause: str | None,
+    is_guarded: bool,
+    replicas: int,
+    readings: list[tuple[Reading, Reading]],
+) -> None:
+    metrics = (BACKLOG, GUARD) if is_guarded else (BACKLOG,)
+    hpa = b.hpa(*metrics, replicas_min=bounds[0], replicas_max=bounds[1], behavior=behavior)
+    if pause is not None:
+        hpa = b.annotate(hpa, pause=f"direction: {pause}")
+
+    for sync in run_syncs(hpa, replicas, [read[: len(metrics)] for read in readings]):
+        known = summarize(sync)
+        facts = read_facts(sync)
+        assert describe(facts.state) == describe(known)
+        action = explain_sync(sync.inputs, sync.write, search=False).summary.partition(":")[0]
+        assert build_status_headline(facts).partition(":")[0] == action
+        # A rescale overwrites the condition that names a window.
+        if sync.write is None:
+            assert facts.state.limited_by == known.limited_by
+
+
+def test_window_keeps_the_count() -> None:
+    [sync] = run_syncs(b.hpa(BACKLOG, replicas_max=20), 12, [[b.series(2000)]])
+    assert build_status_headline(read_facts(sync), needed=2) == (
+        "Kept 12 replicas: external backlog is 0.167 (target 1) and needs 2, but the scale-down window keeps 12."
+    )
+
+
+@pytest.mark.parametrize("demand", [6, 8, 50])
+def test_pause_is_the_limit_at_any_load(demand: int) -> None:
+    [sync] = run_syncs(b.annotate(b.hpa(BACKLOG, replicas_max=6), pause="{}"), 6, [[b.series(demand * 1000)]])
+    explained = explain_sync(sync.inputs, None)
+    assert explained.summary == build_status_headline(read_facts(sync))
+    assert explained.summary == "Kept 6 replicas: scaling is paused until it is resumed."
+    assert [(cause.code, cause.severity) for cause in explained.causes] == [("paused", "advice")]
+    assert "kubectl hpa resume default/web" in explained.causes[0].remedy
+
+
+@pytest.mark.parametrize("demand", [0, 5])
+def test_open_guard_is_not_shown_as_a_metric(demand: int) -> None:
+    [sync] = run_syncs(b.hpa(BACKLOG, GUARD), 5, [[b.series(demand * 1000), OPEN]])
+    explained = explain_sync(sync.inputs, None)
+    assert [metric.name for metric in summarize(sync).point.metrics] == ["external backlog"]
+    assert "guard" not in " ".join((explained.summary, *format_alternatives(explained)))
+    assert not explained.causes
+    assert [title for title, _ in list_steps(explained)][1] == "Guard of backlog"
+
+
+def test_closed_guard_is_not_shown_as_a_failure() -> None:
+    *_, sync = run_syncs(b.hpa(BACKLOG, GUARD), 5, [[b.series(2000), CLOSED]] * 2)
+    explained = explain_sync(sync.inputs, None)
+    assert explained.summary == build_status_headline(read_facts(sync)) == f"Kept 5 replicas: {BLOCKED}."
+    assert [(cause.code, cause.severity) for cause in explained.causes] == [("data-incomplete", "advice")]
+    assert "removed" not in " ".join(format_alternatives(explained))
+    for state in (summarize(sync), read_facts(sync).state):
+        assert (state.limited_by, state.error, state.cause) == ("guard", "", BLOCKED)
