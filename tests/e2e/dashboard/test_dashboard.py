@@ -117,14 +117,15 @@ async def test_page_recovers_from_lost_connection(page: Page, lab: tuple[str, Pa
         await expect(page.locator("#decision h2")).not_to_have_text(stale)
 
 
-async def test_shadow_runs_without_installed_controller(page: Page, lab: tuple[str, Path], tmp_path: Path) -> None:
+async def test_status_is_shown_without_installed_controller(page: Page, lab: tuple[str, Path], tmp_path: Path) -> None:
     config = yaml.safe_load(lab[1].read_text())
     config["clusters"][0]["cluster"].pop("extensions", None)  # Hide the lab's controller.
     (tmp_path / "kubeconfig").write_text(yaml.safe_dump(config))
     async with run_dashboard(tmp_path / "log", "dashboard", f"--kubeconfig={tmp_path}/kubeconfig", "-n", "shop") as url:
         await page.goto(url)
         await page.locator(".name", has_text="shop/web").click()
-        await expect(page.locator("#decision .notice")).to_contain_text(re.compile("Not applied.*shadow"))
+        await expect(page.locator("#notes")).to_contain_text("estimated from the HPA's status")
+        await expect(page.locator("#summary")).to_contain_text(re.compile("^(Kept|Scaled) "))
 
 
 async def test_markup_is_shown_as_text(page: Page) -> None:

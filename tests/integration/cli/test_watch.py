@@ -81,8 +81,8 @@ def test_top_fits_terminal_and_keeps_stale_rows(
     steps.append(cluster.ports.clear)
     output = run_cli("top", "-A", "-w", cluster.flag(), tty=True).output
     _, fresh, stale = map(str.splitlines, output.split("\x1b[H\x1b[2J"))
-    assert "rules of Kubernetes" in fresh[0]
-    assert fresh[8:] == ["… and 44 more"]
+    assert fresh[0].startswith("NAMESPACE/NAME")
+    assert fresh[8:] == ["… and 43 more"]
     assert stale[0].startswith("stale data")
     assert stale[1:3] == fresh[:2]
     assert len(stale) <= 10
