@@ -27,7 +27,7 @@ def test_commands_resolve_workloads_names_and_unknown_namespaces(monkeypatch: py
         for words, names in ((("gone/",), []), (("-n", "gone", ""), []), (("-n", "default", ""), ["web"])):
             assert run_cli("__complete", "explain", kubeconfig, *words).lines == [*names, ":4"]
         assert run_cli("resume", "-n", "default", "deploy", "web", kubeconfig).code == 0
-        for words, names in (
+        for arguments, names in (
             (("explain", "-n", "def"), ["default"]),
             (("create", ""), ["deployment/web"]),
             (("metrics", "deploy/"), ["deploy/web"]),
@@ -35,7 +35,7 @@ def test_commands_resolve_workloads_names_and_unknown_namespaces(monkeypatch: py
             (("top", "--context", ""), ["lab"]),
             (("doctor", "--prometheus-ca-file", "README"), ["README.md"]),
         ):
-            assert run_cli("__complete", words[0], kubeconfig, *words[1:]).lines == [*names, ":4"]
+            assert run_cli("__complete", arguments[0], kubeconfig, *arguments[1:]).lines == [*names, ":4"]
         for command in ("top", "doctor", "freeze", "modes", "explain web", "pause web", "explain deploy/web"):
             run_cli(*command.split(), "-n=gone", kubeconfig).assert_error(2, "namespace gone not found")
 
