@@ -113,9 +113,10 @@ test-newest-client: $(VENV)/.development ## Test the Kubernetes client with the 
 	PYTHONPATH=$(abspath $(VENV))/newest-client $(BIN)/python -m pytest tests/unit/kube tests/integration/kube
 
 .PHONY: check
-check: $(VENV)/.development ## Check formatting, lint, types and the import contracts
+check: $(VENV)/.development ## Check formatting, lint, plain code, types and the import contracts
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
+	$(BIN)/python -m tests.repo.plain_code controller lab
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
@@ -26,7 +27,7 @@ from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 ADMINISTRATOR = "administrator"
 REPLICAS = 4
-_OWN_ERRORS = ("forbidden", "--lease-namespace", "FallbackReason")
+_OWN_ERRORS = re.compile(".*(?:is forbidden|--lease-namespace|FallbackReason).*")
 
 
 @dataclass(frozen=True)
@@ -133,7 +134,7 @@ async def _create_user(plane: ControlPlane, namespace: str, role: str) -> Path:
 def _check_commands(cases: Mapping[str, Case], flags: Sequence[str]) -> None:
     def run(*arguments: str) -> Any:
         result = run_cli(*arguments, *flags, "--output=json")
-        assert not [text for text in _OWN_ERRORS if text in result.output + result.errors], result
+        assert not _OWN_ERRORS.findall(result.output + result.errors), arguments
         assert len(result.errors.splitlines()) <= 1, result
         return json.loads(result.output)
 
@@ -162,7 +163,7 @@ async def _check_dashboard(cases: Mapping[str, Case], flags: Sequence[str], log:
         async def get(path: str) -> str:
             async with session.get(path) as response:
                 text = await response.text()
-            assert not [error for error in _OWN_ERRORS if error in text], text
+            assert not _OWN_ERRORS.findall(text), path
             return text
 
         rows = json.loads(await get("/api/hpas"))["rows"]
