@@ -3,7 +3,6 @@
 import math
 from contextlib import suppress
 
-import promql_parser
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -155,11 +154,18 @@ def test_pattern_size_is_never_underestimated(item: tuple[str, int]) -> None:
 
 def test_every_allowed_function_exists() -> None:
     for name in FUNCTIONS:
-        with suppress(ValueError):
-            promql_parser.parse(f"{name}()")
+        with suppress(PromqlError):
+            restrict_to_namespace(f"{name}()", "shop")
             continue
         with pytest.raises(PromqlError, match="argument"):
             restrict_to_namespace(f"{name}()", "shop")
+
+
+def test_function_outside_the_list_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    # The list has every stable function that the parser knows, so this stands for a later release of the parser.
+    monkeypatch.setattr("controller.metrics.prometheus.promql.bounds.FUNCTIONS", FUNCTIONS - {"abs"})
+    with pytest.raises(PromqlError, match="the function abs is not allowed"):
+        restrict_to_namespace("abs(in_no_other_test)", "shop")
 
 
 def test_defensive_query_with_ten_selectors_is_accepted() -> None:
