@@ -61,6 +61,7 @@ async def list_metrics(catalog: Catalog, *, is_external: bool) -> MetricList:
             catalog.logger.report("failed to list metrics", str(error), error.cause, seriesQuery=rule.series_query)
             result.unused[rule.line] = str(error)
             result.has_failed = True
+
     used = {item.rule_line for item in result.items}
     result.unused = {line: reason for line, reason in sorted(result.unused.items()) if line not in used}
     return result
@@ -79,8 +80,11 @@ class _Lister:
         if self._is_external and rule.has_default_value:
             await self._add_series(rule, None, [rule.series_name])
             return "a later rule provides the same metric"
-        if not (labels := (await self._list(rule.series_query, ""))[:_LABELS_MAX]):
+
+        labels = (await self._list(rule.series_query, ""))[:_LABELS_MAX]
+        if not labels:
             return f"seriesQuery {rule.series_query.strip()} matches no series"
+
         selectors: list[tuple[GroupResource | None, str]] = [(None, rule.series_query)]
         if not self._is_external:
             selectors = [
@@ -91,6 +95,7 @@ class _Lister:
         if not selectors:
             shown = sanitize(", ".join(label for label in labels if label != NAME))
             return f"resources maps none of the labels {shown} to a namespaced resource"
+
         has_metric = False
         # Pods come first, because most HPAs use them.
         for resource, selector in sorted(selectors, key=lambda item: str(item[0]) != "pods")[:_RESOURCES_MAX]:

@@ -86,12 +86,15 @@ class ResourceMapper:
         groups = await get_groups(self._client)
         versions = [("", version) for version in core]
         versions += [(group.name, version) for group in groups for version in group.preferred_first]
+
         # Limit the requests here, because time in the client's queue would count towards their timeout.
         semaphore = asyncio.Semaphore(_CONCURRENT_MAX)
         listed = await asyncio.gather(*(self._list(group, version, semaphore) for group, version in versions))
         self._listed = dict(zip(versions, listed, strict=True))
         self._failed &= self._listed.keys()
-        return ResourceNames([name for names in listed for name in names]), RETRY_S if self._failed else TTL_S
+
+        ttl_s = RETRY_S if self._failed else TTL_S
+        return ResourceNames([name for names in listed for name in names]), ttl_s
 
     async def _list(self, group: str, version: str, semaphore: asyncio.Semaphore) -> list[ResourceName]:
         """Return the resources of a group version. If discovery fails, return its last known resources."""
@@ -152,10 +155,9 @@ class LabelMapping:
 
     def label_of(self, resource: GroupResource) -> str:
         """Return the label for a resource. Raise MappingError if the rule defines none."""
-        label = self._labels.get(resource)
-        if label is None:
-            label = self._labels[resource] = self._render_label(resource)
-        return label
+        if resource not in self._labels:
+            self._labels[resource] = self._render_label(resource)
+        return self._labels[resource]
 
     def find_label(self, resource: GroupResource) -> str:
         """Return the label for a resource, or "" if the rule defines none."""
@@ -181,7 +183,9 @@ class LabelMapping:
         if label in self._resources or self._pattern is None:
             return self._resources.get(label)
         groups = self._pattern.find_groups(label)
-        return None if groups is None else self._names.find(GroupResource(groups.get("group", ""), groups["resource"]))
+        if groups is None:
+            return None
+        return self._names.find(GroupResource(groups.get("group", ""), groups["resource"]))
 
     def _build_pattern(self) -> GoRegex | None:
         template = self._mapping.template

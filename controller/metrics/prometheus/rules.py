@@ -13,7 +13,7 @@ import yaml
 
 from controller.kube.errors import ConfigurationError
 from controller.metrics.prometheus.go_regex import GoRegex, get_literal_parts
-from controller.metrics.prometheus.promql.selectors import NAME, parse_series_selector
+from controller.metrics.prometheus.promql.selectors import NAME, Matcher, parse_series_selector
 from controller.metrics.prometheus.templates import Template, TemplateError
 from controller.util.files import describe_error
 
@@ -275,26 +275,36 @@ class _Reader:
         return (found or documents)[0]
 
     def rules(self, node: yaml.Node) -> AdapterRules:
-        defaults = None
         keys = get_entries(node).keys()
-        sections = "rules", "externalRules", "resourceRules"
         if keys & HELM_KEYS and not keys & CONFIG_KEYS:
-            fields = self.fields(node, HELM_KEYS)
-            if name := self.text(fields.get("existing")):
-                message = f"the rules are in ConfigMap {name!r}; use the output of `kubectl get configmap NAME -o yaml`"
-                raise self.error(fields["existing"], message)
-            sections = "custom", "external", "resource"
-            custom, external, usage = map(fields.get, sections)
-            usage = usage if usage is not None and usage.value else None  # The chart ignores `resource: {}`.
-            enabled = fields.get("default")
-            if enabled is None or (not self.is_null(enabled) and self._parse_bool(enabled)):
-                defaults = build_default_rules(enabled or node)
-        else:
-            custom, external, usage = map(self.fields(node, CONFIG_KEYS).get, sections)
+            return self._read_helm_values(node)
+
+        fields = self.fields(node, CONFIG_KEYS)
+        usage = fields.get("resourceRules")
         return AdapterRules(
-            (*(self.rule(item, "default") for item in self.items(defaults)), *self._section(custom, sections[0])),
-            self._section(external, sections[1]),
-            None if usage is None or self.is_null(usage) else self.usage(usage, sections[2]),
+            self._section(fields.get("rules"), "rules"),
+            self._section(fields.get("externalRules"), "externalRules"),
+            None if usage is None or self.is_null(usage) else self.usage(usage, "resourceRules"),
+        )
+
+    def _read_helm_values(self, node: yaml.Node) -> AdapterRules:
+        fields = self.fields(node, HELM_KEYS)
+        if name := self.text(fields.get("existing")):
+            message = f"the rules are in ConfigMap {name!r}; use the output of `kubectl get configmap NAME -o yaml`"
+            raise self.error(fields["existing"], message)
+
+        enabled = fields.get("default")
+        has_defaults = enabled is None or (not self.is_null(enabled) and self._parse_bool(enabled))
+        default_nodes = build_default_rules(enabled or node) if has_defaults else None
+        defaults = tuple(self.rule(item, "default") for item in self.items(default_nodes))
+
+        usage = fields.get("resource")
+        if usage is not None and (self.is_null(usage) or not usage.value):
+            usage = None  # The chart ignores `resource: {}`.
+        return AdapterRules(
+            defaults + self._section(fields.get("custom"), "custom"),
+            self._section(fields.get("external"), "external"),
+            None if usage is None else self.usage(usage, "resource"),
         )
 
     def _section(self, node: yaml.Node | None, key: str) -> tuple[DiscoveryRule, ...]:
@@ -311,18 +321,21 @@ class _Reader:
             if pattern.groups > 1:
                 raise self.error(name["matches"], "`as` is required when `matches` has more than one group")
             name_as = "$1" if pattern.groups else "$0"
-        query = fields.get("metricsQuery")
+
         series_query = self.text(fields.get("seriesQuery"))
         if not series_query.strip():
             raise self.error(node, "seriesQuery is missing")
+        series_name, name_matchers = self._convert(fields["seriesQuery"], _parse_series_query, series_query)
+
         return DiscoveryRule(
             series_query,
-            *self._convert(fields["seriesQuery"], _parse_series_query, series_query),
+            series_name,
+            name_matchers,
             filters,
             self._mapping(fields.get("resources")),
             pattern,
             name_as,
-            self._template(node, query, QUERY_FIELDS, "metricsQuery"),
+            self._template(node, fields.get("metricsQuery"), QUERY_FIELDS, "metricsQuery"),
             node.start_mark.line + 1,
             self.locate(node, path),
             is_from_helm=bool(self._helm_value),
@@ -365,6 +378,7 @@ class _Reader:
             if key.value in overrides:
                 raise self.error(key, f"the label {key.value!r} is specified more than once")
             overrides[str(key.value)] = GroupResource(self.text(named.get("group")), resource)
+
         template = fields.get("template")
         namespaced = fields.get("namespaced")
         return ResourceMapping(
@@ -425,10 +439,7 @@ def _parse_series_query(text: str) -> tuple[str, tuple[SeriesFilter, ...]]:
     """Return a rule's `series_name` and `name_matchers`. Raise ValueError if Prometheus would reject the query."""
     try:
         matchers = parse_series_selector(text)
-        conditions = [
-            SeriesFilter(GoRegex(f"^(?:{value if '~' in operator else re.escape(value)})$"), operator[0] == "=")
-            for _, operator, value in matchers
-        ]
+        conditions = [_to_filter(matcher) for matcher in matchers]
     except ValueError as error:
         raise ValueError(f"invalid seriesQuery {text.strip()!r}: {error}") from error
     if all(condition.passes("") for condition in conditions):
@@ -438,6 +449,11 @@ def _parse_series_query(text: str) -> tuple[str, tuple[SeriesFilter, ...]]:
     names = [value for label, operator, value in matchers if (label, operator) == (NAME, "=")]
     pairs = zip(matchers, conditions, strict=True)
     return names[0] if names else "", tuple(condition for matcher, condition in pairs if matcher.label == NAME)
+
+
+def _to_filter(matcher: Matcher) -> SeriesFilter:
+    pattern = matcher.value if "~" in matcher.operator else re.escape(matcher.value)
+    return SeriesFilter(GoRegex(f"^(?:{pattern})$"), positive=matcher.operator.startswith("="))
 
 
 def _parse_duration_ns(text: str) -> int:

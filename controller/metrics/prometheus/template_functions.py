@@ -103,9 +103,9 @@ def _printf(format_string: Value, *values: Value) -> str:
         if matched[1] == "%":
             return "%"
         value = next(rest)
-        if not isinstance(value, _VERB_TYPES.get(matched[1], object)) or (
-            matched[1] == "d" and isinstance(value, bool)
-        ):
+        has_type = isinstance(value, _VERB_TYPES.get(matched[1], object))
+        is_boolean_as_number = matched[1] == "d" and isinstance(value, bool)
+        if not has_type or is_boolean_as_number:
             raise TypeError(f"{matched[0]} cannot format {format_value(value)}")
         return quote_string(str(value)) if matched[1] == "q" else _as_argument(value)
 

@@ -16,6 +16,7 @@ from tests.e2e.chart.releases import Helm, HelmError
 from tests.e2e.chart.test_takeover import SHORT_PERIODS
 from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus, adapter
+from tests.support.chart import CHART
 from tests.support.cluster import autoscalers
 from tests.support.cluster.aggregation import (
     METRICS_VERSIONS,
@@ -46,6 +47,16 @@ RULES = {
         }
     ]
     for key, series in (("rules", '{__name__=~"sessions|requests"}'), ("externalRules", "backlog"))
+}
+KEDA_API = {
+    "metadata": {"name": "v1beta1.external.metrics.k8s.io"},
+    "spec": {
+        "group": "external.metrics.k8s.io",
+        "version": "v1beta1",
+        "groupPriorityMinimum": 100,
+        "versionPriority": 100,
+        "service": {"namespace": "keda", "name": "keda"},
+    },
 }
 
 
@@ -225,6 +236,31 @@ async def test_annotations_need_only_a_url_under_the_built_in_controller(tmp_pat
             await admin.delete(DEPLOYMENT.path(namespace, "copy"))
             await admin.delete(autoscalers.path(namespace, "copy"))
             await workloads.scale_by_load(4)
+            await check_added_query(plane, helm, release, namespace)
+
+
+async def check_added_query(plane: ControlPlane, helm: Helm, release: Release, namespace: str) -> None:
+    """Check that adding queries keeps the other queries and our APIs, and leaves another server's API alone."""
+    external = f"{API_SERVICES}/v1beta1.external.metrics.k8s.io"
+    scope = "--namespace", release.namespace
+
+    async def add_query(name: str) -> None:
+        value = f"prometheus.queries.{namespace}.{name}={json.dumps('sum(backlog)')}"
+        await helm.run("upgrade", RELEASE, CHART, *scope, "--reuse-values", "--set-json", value)
+
+    uid = (await plane.admin.get(external))["metadata"]["uid"]
+    await add_query("first")
+    assert (await plane.admin.get(external))["metadata"]["uid"] == uid
+
+    await helm.run("upgrade", RELEASE, CHART, *scope, "--reuse-values", "--set=metricsApi.external=false")
+    await plane.admin.create(API_SERVICES, KEDA_API)
+    await helm.run("upgrade", RELEASE, CHART, *scope, "--reuse-values", "--set=metricsApi.external=null")
+    await add_query("second")
+    assert (await plane.admin.get(external))["spec"]["service"]["name"] == "keda"
+    await plane.admin.get(f"{API_SERVICES}/v1beta2.custom.metrics.k8s.io")
+
+    stored = await plane.admin.get(f"/api/v1/namespaces/{release.namespace}/configmaps/{RELEASE}-queries")
+    assert json.loads(stored["data"]["queries.json"])[namespace].keys() == {"first", "second"}
 
 
 async def check_access(plane: ControlPlane, release: Release, namespace: str, port: int) -> None:

@@ -201,6 +201,14 @@ async def test_identity_headers_count_only_from_the_front_proxy(env: Environment
     assert not env.prometheus.queries
 
 
+async def test_secure_metrics_endpoint_needs_tls_and_a_token(tmp_path: Path) -> None:
+    flags = "--metrics-bind-address=127.0.0.1:0", "--metrics-secure", f"--metrics-cert-dir={tmp_path}"
+    async with run_controller(tmp_path, *flags) as env, env.connect(None) as session:
+        url = f"https://{env.manager.server.metrics.address}/metrics"
+        async with session.get(url) as response:
+            assert response.status == 401
+
+
 async def test_ca_rotation_also_ends_trust_in_open_connections(env: Environment, tmp_path: Path) -> None:
     authority = CertificateAuthority(tmp_path, "next-ca")
     renewed, pem = authority.issue_client("renewed", "front-proxy"), authority.certificate_pem.decode()

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any, cast
+from urllib.parse import unquote
 
 import pytest
 from msgspec.structs import replace
@@ -43,20 +44,21 @@ def list_pods(_: str, selector: Selector) -> list[Pod]:
 
 @asynccontextmanager
 async def open_provider(
-    draw_latency_s: Callable[[], float], *, sample_times: bool
+    get_latency_s: Callable[[str], float], *, sample_times: bool
 ) -> AsyncIterator[tuple[MetricsProvider, FakePrometheus]]:
     """Open a provider whose Prometheus returns the loop time of the evaluation as the value of each pod."""
 
-    async def respond(_: Received, writer: asyncio.StreamWriter) -> None:
+    async def respond(request: Received, writer: asyncio.StreamWriter) -> None:
         result = [sample(str(asyncio.get_running_loop().time()), pod=pod.name) for pod in PODS]
-        await asyncio.sleep(draw_latency_s())
+        await asyncio.sleep(get_latency_s(unquote(request.target)))
         body = {"status": "success", "data": {"resultType": "vector", "result": result}}
         writer.write(http_response(json.dumps(body).encode()))
 
     async with fake_prometheus() as fake, serving(serve_discovery) as api, connected_to(api.url) as client:
         fake.series = [{"__name__": "rps", "namespace": "default", "pod": "app0-0"}]
         fake.default = respond
-        settings = SourceSettings({"custom": ("prometheus",)}, ServerSettings(fake.url), sample_times=sample_times)
+        server = ServerSettings(fake.url, timeout_s=3)
+        settings = SourceSettings({"custom": ("prometheus",)}, server, sample_times=sample_times)
         deps = replace(build_dependencies(client), pods=list_pods, period_s=PERIOD_S)
         queries = {"default": {"by_query": "sum by (pod) (rps)"}}
         router = build_metrics_router(settings, deps, rules=parse_rules(RULES, "rules.yaml"), queries=queries)
@@ -90,7 +92,7 @@ async def sync_all(provider: MetricsProvider, metric: str, rng: random.Random) -
 @pytest.mark.parametrize("metric", ["by_rule", "by_query"])
 def test_fifty_hpas_send_a_tenth_of_the_adapter_s_queries(metric: str) -> None:
     async def main() -> None:
-        async with open_provider(lambda: 0.01, sample_times=False) as (provider, fake):
+        async with open_provider(lambda _: 0.01, sample_times=False) as (provider, fake):
             ages_s = await sync_all(provider, metric, random.Random(1))  # noqa: S311
         assert len(fake.queries) <= len(ages_s) / 10  # prometheus-adapter sends one query for each request.
         assert max(ages_s) <= 5
@@ -98,11 +100,21 @@ def test_fifty_hpas_send_a_tenth_of_the_adapter_s_queries(metric: str) -> None:
     run_in_virtual_time(main)
 
 
-@pytest.mark.parametrize("metric", ["by_rule", "by_query"])
-def test_slow_lookup_of_sample_times_does_not_age_a_reused_result(metric: str) -> None:
+@pytest.mark.parametrize(
+    ("metric", "slow_part", "latency_s"),
+    [
+        # A read joins a shared query just before it ends, and then waits for its sample times.
+        ("by_rule", ".*", 2.7),
+        # A read takes a cached result, and then waits for sample times that time out.
+        ("by_query", "timestamp", 3.5),
+    ],
+)
+def test_reused_result_does_not_age_while_the_read_waits(metric: str, slow_part: str, latency_s: float) -> None:
+    def get_latency_s(target: str) -> float:
+        return latency_s if slow_part in target else 0.01
+
     async def main() -> None:
-        rng = random.Random(2)  # noqa: S311
-        async with open_provider(lambda: rng.uniform(0, 2), sample_times=True) as (provider, _):
-            assert max(await sync_all(provider, metric, rng)) <= 5
+        async with open_provider(get_latency_s, sample_times=True) as (provider, _):
+            assert max(await sync_all(provider, metric, random.Random(2))) <= 5  # noqa: S311
 
     run_in_virtual_time(main)

@@ -177,6 +177,15 @@ async def test_queries_are_deduplicated_and_limited(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.looptime
+async def test_histories_are_read_one_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    history = StubHistory(monkeypatch)
+    async with running(history.forecaster.run()):
+        for key in ("shop/a", "shop/b", "bank/a"):
+            await history.get(key, ("hangs", 1), wait_s=1)
+        assert history.queries == ["hangs"]
+
+
+@pytest.mark.looptime
 async def test_hanging_histories_delay_another_namespace_by_a_bounded_time(monkeypatch: pytest.MonkeyPatch) -> None:
     history = StubHistory(monkeypatch)
     async with running(history.forecaster.run()):
