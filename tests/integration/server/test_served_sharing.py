@@ -104,7 +104,7 @@ def test_fifty_hpas_send_a_tenth_of_the_adapter_s_queries(metric: str) -> None:
     ("metric", "slow_part", "latency_s"),
     [
         # A read joins a shared query just before it ends, and then waits for its sample times.
-        ("by_rule", ".*", 2.7),
+        ("by_rule", ".*", 2.55),
         # A read takes a cached result, and then waits for sample times that time out.
         ("by_query", "timestamp", 3.5),
     ],
