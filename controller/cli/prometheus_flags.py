@@ -23,8 +23,7 @@ if TYPE_CHECKING:
 def add_prometheus_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags that name a Prometheus and its credentials."""
     description = (
-        "For metrics, create, doctor and rules. By default, the installation's Prometheus or else the cluster's only "
-        "one is used, without credentials."
+        "For metrics, create, doctor and rules. By default, the installation's Prometheus is used, without credentials."
     )
     # A command sends too few queries to need a limit of its own.
     concurrency = SERVER_FLAGS["concurrent_max"]

@@ -3,6 +3,8 @@
 from http import HTTPStatus
 from typing import Final
 
+from controller.util.text import printable
+
 EXIT_OK: Final = 0
 EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2
@@ -33,3 +35,8 @@ class ResponseError(CommandError):
     def __init__(self, message: str, status: int = HTTPStatus.OK) -> None:
         super().__init__(message)
         self.status = status
+
+
+def describe_bug(error: Exception) -> str:
+    """Describe an unexpected error in the work for one HPA, which must not end the work for the others."""
+    return f"internal error: {printable(repr(error))}; please report it"

@@ -45,6 +45,7 @@ from controller.api.spec import (
     clamp_tolerance,
     get_effective_target,
 )
+from controller.tools.errors import describe_bug
 from controller.tools.formatting import format_amount, metric_name, resource_name
 from controller.tools.guards import build_guard_name, describe_closed_guard, find_guards
 from controller.util.timestamps import NANOSECONDS, format_rfc3339
@@ -422,7 +423,12 @@ def build_rows(
     duplicates: Collection[str] = (),
 ) -> list[Row]:
     """Build rows sorted by namespace and name. `duplicates` holds the keys that a second installation also scales."""
-    rows = [build_row(hpa, summary, wall_ns, period_s, twin=hpa.key in duplicates) for hpa, summary in snapshot]
+    rows = []
+    for hpa, summary in snapshot:
+        try:
+            rows.append(build_row(hpa, summary, wall_ns, period_s, twin=hpa.key in duplicates))
+        except Exception as error:  # noqa: BLE001  # One tenant's HPA must not end the list of all others.
+            rows.append(Row(hpa.namespace, hpa.name, error=describe_bug(error)))
     return sorted(rows, key=lambda row: (row.namespace, row.name))
 
 

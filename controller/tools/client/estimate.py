@@ -30,7 +30,7 @@ from controller.reconciler.fetch import MetricsReader
 from controller.telemetry.monitor import PrometheusMonitor
 from controller.tools.diagnosis.reader import ClusterReader
 from controller.tools.diagnosis.snapshot import Snapshot, Workload, get_target_key
-from controller.tools.errors import UsageError
+from controller.tools.errors import UsageError, describe_bug
 from controller.tools.formatting import metric_name
 from controller.tools.guards import find_guards
 from controller.tools.status import find_entry, summarize_status
@@ -152,16 +152,26 @@ async def describe_hpas(
             return replace(local, unread=("the target's scale",), is_denied=_is_denied(workload.scale))
         if reader.pods_error is not None:
             return replace(local, unread=("the pods",), is_denied=reader.pods_error.kind == "forbidden")
+        if not workload.has_listed_pods:
+            return replace(local, unread=("the pods",))
 
         async with limit:
             observation, _ = await MetricsReader(pods, metrics, index).observe(autoscaler, hpa, workload.scale)
         return _add_attempt(local, hpa, observation, clock.now(), is_unreached=is_unreached)
 
+    hpas = LocalHpas(stored, {}, settings.gates)
+
+    async def add_description(hpa: HorizontalPodAutoscaler) -> None:
+        try:
+            hpas.described[hpa.key] = await describe(hpa)
+        except Exception as error:  # noqa: BLE001  # One tenant's HPA must not end the command for all others.
+            hpas.stored[hpa.key] = replace(hpa, problem=describe_bug(error))
+
     try:
-        described = await asyncio.gather(*(describe(hpa) for hpa in stored.values() if hpa.problem is None))
+        await asyncio.gather(*(add_description(hpa) for hpa in stored.values() if hpa.problem is None))
     finally:
         await metrics.close()
-    return LocalHpas(stored, {local.autoscaler.key: local for local in described}, settings.gates)
+    return hpas
 
 
 def _index_pods(snapshot: Snapshot) -> tuple[PodStore, SelectorIndex]:

@@ -1,5 +1,6 @@
 """Find the cluster's Prometheus, and reach it from the user's machine through the API server."""
 
+import asyncio
 import re
 import secrets
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -23,10 +24,12 @@ from controller.tools.client.client import connect_controller
 from controller.tools.client.options import ControllerLocation
 from controller.tools.client.request import get_json
 from controller.tools.diagnosis.reports import get_field
-from controller.tools.errors import ResponseError, UnreachableError, UsageError
+from controller.tools.errors import ResponseError, UnreachableError
 from controller.tools.introspection.routes.sources import SOURCES_PATH, Sources
 
 _HINT: Final = "pass --prometheus-url"
+_WAYS_ON: Final = f"or {_HINT} with an address that you can reach; `create --query --force` needs no Prometheus"
+_SUGGESTED_MAX: Final = 5
 _SERVER_NAME: Final = re.compile(r"prometheus|thanos-quer|vmsingle|victoria-metrics-single")
 _OTHER_NAME: Final = re.compile(
     r"exporter|adapter|operator$|alertmanager|grafana|pushgateway|state-metrics|agent|kubelet"
@@ -70,37 +73,34 @@ async def read_installation(location: ControllerLocation, connection: Connection
 async def open_prometheus(
     cluster: ClusterAccess, given: ServerSettings | None, report: Callable[[str], object]
 ) -> AsyncIterator[ServerSettings]:
-    """Yield the settings for the user's Prometheus, or else the installation's, or else the cluster's only one.
+    """Yield the settings for the user's Prometheus, or else the installation's.
 
-    Credentials exist only in `given`, so none reach a server that the user did not name. `report` gets the choice.
+    Credentials exist only in `given`, so none reach a server that the user did not name. A Service that only looks
+    like Prometheus is never used: any tenant can create one, and would then receive the queries and supply the
+    evidence. `report` gets the choice, unless the user made it.
 
     Raises:
-        UnreachableError: There is no such server, or it cannot be reached.
-        UsageError: Several Services fit.
+        UnreachableError: No server is known, or the user may not reach it.
     """
     sources = cluster.sources or Sources()
-    settings = given
-    origin = ""
-    if settings is None and sources.prometheus_url:
-        settings = ServerSettings(sources.prometheus_url, headers=sources.tenant_headers, timeout_s=_TIMEOUT_S)
-        settings = replace(settings, nan_as_zero=sources.nan_as_zero)
-        origin = "the installation's"
-    elif settings is None:
-        settings = ServerSettings(await _discover(cluster), timeout_s=_TIMEOUT_S)
-        origin = "found in the cluster"
-    if origin:
-        report(f"using Prometheus at {settings.url} ({origin}); to choose another, {_HINT}")
+    if given is None and not sources.prometheus_url:
+        raise UnreachableError(await _describe_unknown(cluster))
+
+    settings = given or ServerSettings(
+        sources.prometheus_url, headers=sources.tenant_headers, timeout_s=_TIMEOUT_S, nan_as_zero=sources.nan_as_zero
+    )
     url = URL(settings.url)
-    # Anyone who can create a Service can choose its name, so only the suffix may divert a URL with credentials.
-    service = await _find_service(cluster, url, sources.namespace) if origin or ".svc" in (url.host or "") else None
     # The tunnel cannot authenticate. Inside the cluster, the URL works as it is.
-    if (
-        service is None
-        or settings.token_file
-        or settings.username
-        or settings.certificate_file
-        or settings.header_files
-    ):
+    has_credentials = settings.token_file or settings.username or settings.certificate_file or settings.header_files
+    # Anyone who can create a Service can choose its name, so only the suffix may divert a URL that the user named.
+    may_name_service = given is None or ".svc" in (url.host or "")
+    service = None
+    if may_name_service and not has_credentials:
+        service = await _find_service(cluster, url, sources.namespace, has_headers=bool(settings.headers))
+    if given is None:
+        report(f"using Prometheus at {settings.url} (the installation's); to choose another, {_HINT}")
+
+    if service is None:
         yield settings
     elif external := get_field(service, "spec.externalName", str):
         yield replace(settings, url=str(url.with_host(external)), shown_url=settings.url)
@@ -109,45 +109,92 @@ async def open_prometheus(
             yield replace(settings, url=local, shown_url=settings.url)
 
 
-async def _discover(cluster: ClusterAccess) -> str:
-    """Return the URL of the only Prometheus that has a Service."""
+async def _describe_unknown(cluster: ClusterAccess) -> str:
+    """Say why no Prometheus is known, and what the user can do."""
     try:
-        services = get_field(await cluster.get("api", "v1", "services"), "items", list)
-    except (AuthError, NotFound) as error:
-        raise UnreachableError(f"cannot search the cluster for Prometheus: {error}; {_HINT}") from error
-    found: dict[str, tuple[str, bool]] = {}
-    for service in services:
-        name, namespace = (get_field(service, f"metadata.{key}", str) for key in ("name", "namespace"))
-        ports = [port for port in get_field(service, "spec.ports", list) if _is_query_port(port, name)]
-        if ports and _SERVER_NAME.search(name) and not _OTHER_NAME.search(name):
-            found[f"http://{name}.{namespace}.svc:{ports[0]['port']}"] = (
-                namespace,
-                name.endswith(("-operated", "-headless")),
-            )
-    # The operator adds a headless Service for the same pods.
-    urls = [
-        url for url, (namespace, is_twin) in found.items() if not (is_twin and (namespace, False) in found.values())
-    ]
+        urls = await _list_candidates(cluster)
+    except AuthError:
+        return (
+            "you may not look for Prometheus; ask an administrator for its URL and for the permission to get "
+            f"services/proxy in its namespace, {_WAYS_ON}"
+        )
+    except NotFound:
+        urls = []
+
+    problem = "you may not read the installation's prometheus.url" if cluster.is_forbidden else "no Prometheus is known"
     if not urls:
-        raise UnreachableError(f"no Service of Prometheus found; {_HINT}")
-    if len(urls) > 1:
-        raise UsageError(f"several Services could be Prometheus; {_HINT} with one of {', '.join(urls)}")
-    return urls[0]
+        return f"{problem}, and no Service looks like Prometheus; {_HINT}"
+    suggested = " or ".join(f"--prometheus-url={url}" for url in urls[:_SUGGESTED_MAX])
+    return f"{problem}; if you trust the owner of its namespace, pass {suggested}"
+
+
+async def _list_candidates(cluster: ClusterAccess) -> list[str]:
+    """Return the URLs of the Services that look like Prometheus. Raises ApiError."""
+    found: dict[str, tuple[str, bool]] = {}
+    for service in get_field(await cluster.get("api", "v1", "services"), "items", list):
+        name = get_field(service, "metadata.name", str)
+        namespace = get_field(service, "metadata.namespace", str)
+        ports = [port for port in get_field(service, "spec.ports", list) if _is_query_port(port, name)]
+        # An ExternalName can point anywhere, including the user's own machine.
+        is_external = bool(get_field(service, "spec.externalName", str))
+        if ports and not is_external and _SERVER_NAME.search(name) and not _OTHER_NAME.search(name):
+            is_twin = name.endswith(("-operated", "-headless"))
+            found[f"http://{name}.{namespace}.svc:{ports[0]['port']}"] = namespace, is_twin
+
+    # The operator adds a headless Service for the same pods.
+    with_main_service = {namespace for namespace, is_twin in found.values() if not is_twin}
+    return [url for url, (namespace, is_twin) in found.items() if not (is_twin and namespace in with_main_service)]
 
 
 def _is_query_port(port: Any, service: str) -> bool:
     return port.get("port") in _PORTS or port.get("targetPort") in _PORTS or service.endswith("prometheus-server")
 
 
-async def _find_service(cluster: ClusterAccess, url: URL, default_namespace: str) -> Any:
-    """Return the Service that a URL names, or None if the URL is not one of the cluster's DNS."""
+async def _find_service(cluster: ClusterAccess, url: URL, default_namespace: str, *, has_headers: bool) -> Any:
+    """Return the Service that a URL names, or None if the URL works as it is.
+
+    Raises:
+        UnreachableError: The user may not reach the Service.
+    """
     named = re.fullmatch(r"(?!localhost$)([a-z][-a-z0-9]*)(?:\.([-a-z0-9]+)(\.svc(?:\..*)?)?)?", url.host or "")
     if named is None or not (namespace := named[2] or default_namespace):
         return None
     try:
         return await cluster.get("api", "v1", "namespaces", namespace, "services", named[1])
-    except (AuthError, NotFound):
-        return None  # Inside the cluster, or with a name such as prometheus.example, the URL works as it is.
+    except NotFound:
+        return None
+    except AuthError:
+        if await _is_resolvable(named[0]):  # Inside the cluster, or with a name such as prometheus.example.
+            return None
+
+    # The service proxy needs no other permission.
+    if not has_headers:
+        with suppress(AuthError):
+            path = _get_proxy_path(namespace, named[1], url) + url.raw_path.rstrip("/") + "/api/v1/query"
+            await cluster.client.get(path, RequestClass.DISCOVERY, query={"query": "1"})
+            return {"metadata": {"namespace": namespace, "name": named[1]}}
+    raise UnreachableError(_describe_denied(namespace, named[1], has_headers=has_headers))
+
+
+async def _is_resolvable(host: str) -> bool:
+    try:
+        await asyncio.get_running_loop().getaddrinfo(host, None)
+    except OSError:
+        return False
+    return True
+
+
+def _get_proxy_path(namespace: str, name: str, url: URL) -> str:
+    return path_of("api", "v1", "namespaces", namespace, "services") + f"/{url.scheme}:{name}:{url.port}/proxy"
+
+
+def _describe_denied(namespace: str, name: str, *, has_headers: bool) -> str:
+    """Name the permission that reaches a Service. The service proxy would drop the header of a tenant."""
+    permission = "get services, list pods and get pods/portforward" if has_headers else "get services/proxy"
+    return (
+        f"you may not reach Prometheus at Service {namespace}/{name}; ask an administrator for the permission to "
+        f"{permission} in namespace {namespace}, {_WAYS_ON}"
+    )
 
 
 class _Tunnel:
@@ -195,22 +242,27 @@ class _Tunnel:
     async def _forward(self, request: web.Request) -> web.Response:
         query = {**request.query, **{name: str(value) for name, value in (await request.post()).items()}}
         path = self._url.raw_path.rstrip("/") + request.rel_url.raw_path.removeprefix(self._prefix)
-        failure = f"Service {self._namespace}/{self._name} has no ready pod that you can reach"
+        failure = f"Service {self._namespace}/{self._name} has no ready pod that you can reach; {_HINT}"
+        denied = _describe_denied(self._namespace, self._name, has_headers=bool(self._headers))
         if self._pod is not None:
             try:
                 connection = self._cluster.connection
                 target = f"{path}?{urlencode(query)}"
                 status, body = await port_forward.get(connection, self._pod, target, _TIMEOUT_S, self._headers)
                 return web.Response(status=status, body=body)
+            except AuthError:
+                failure = denied
             except ApiError as error:
-                failure = f"the port-forward failed: {error}"
+                failure = f"the port-forward failed: {error}; {_HINT}"
+
         if not self._headers:  # Without the tenant's header, the server could answer for another tenant.
-            proxy = path_of("api", "v1", "namespaces", self._namespace, "services")
-            proxy += f"/{self._url.scheme}:{self._name}:{self._url.port}/proxy{path}"
-            with suppress(ApiError):
+            proxy = _get_proxy_path(self._namespace, self._name, self._url) + path
+            try:
                 body = await self._cluster.client.get(proxy, RequestClass.DISCOVERY, query=query)
+            except ApiError as error:
+                if self._pod is None and isinstance(error, AuthError):
+                    failure = denied
+            else:
                 self._pod = None
                 return web.Response(body=body)
-        return web.json_response(
-            {"status": "error", "errorType": "unavailable", "error": f"{failure}; {_HINT}"}, status=502
-        )
+        return web.json_response({"status": "error", "errorType": "unavailable", "error": failure}, status=502)

@@ -329,9 +329,14 @@ class ClusterReader:
                 index.register(key[2], str(number))
                 index.store(key[2], str(number), workload.selector)
         selected: defaultdict[TargetKey, list[SelectedPod]] = defaultdict(list)
+        incomplete: set[str] = set()
         try:
             async for body in self._list("pods", **selectors):
-                namespace, item = decode_selected_pod(body)
+                try:
+                    namespace, item = decode_selected_pod(body)
+                except (ValueError, DecodeError, *UNDECODABLE):  # A tenant's pod must not hide those of others.
+                    incomplete.add(decode_identity(body).namespace)
+                    continue
                 for match in index.find_matching(namespace, (item.pod.labels,)):
                     selected[keys[match]].append(item)
         except (ApiError, DecodeError) as error:
@@ -341,7 +346,7 @@ class ClusterReader:
             self._skip(f"cannot list pods, so only pod templates were checked: {error}")
             return workloads
         return {
-            key: replace(workload, pods=tuple(selected[key]), has_listed_pods=True)
+            key: replace(workload, pods=tuple(selected[key]), has_listed_pods=key[2] not in incomplete)
             for key, workload in workloads.items()
         }
 

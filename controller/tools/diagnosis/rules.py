@@ -35,6 +35,7 @@ from controller.tools.diagnosis.codes import Code, Trait
 from controller.tools.diagnosis.ecosystem import Origin, find_origin
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, Evidence, Snapshot
+from controller.tools.errors import describe_bug
 
 _SET_INPUTS: Final = (*Snapshot.__struct_fields__, "rejected")
 
@@ -117,7 +118,14 @@ SYMPTOM_RULES: Final = declare_rules(
 
 
 def diagnose_hpa(evidence: Evidence) -> list[Finding]:
-    """Return the findings about one HPA, ordered by `Finding.rank`."""
+    """Return the findings about one HPA, ordered by `Finding.rank`. If a rule fails, the HPA is not checked."""
+    try:
+        return _diagnose_hpa(evidence)
+    except Exception as error:  # noqa: BLE001  # One tenant's HPA must not end the report about all others.
+        return [_build_unchecked(error)]
+
+
+def _diagnose_hpa(evidence: Evidence) -> list[Finding]:
     known = evidence.workload or UNKNOWN_WORKLOAD
     metadata = evidence.metadata or known.hpa_metadata
     evidence = replace(evidence, metadata=metadata, origin=find_origin(metadata or {}))
@@ -137,7 +145,7 @@ def diagnose(snapshot: Snapshot) -> list[Finding]:
         "hpas": decodable,
         "rejected": [hpa for hpa in snapshot.hpas if hpa.problem is not None],
     }
-    findings = _run(CLUSTER_RULES, inputs, [])
+    findings = _run_on_set(CLUSTER_RULES, inputs, [])
     codes: defaultdict[str, set[str]] = defaultdict(set)
     for finding in findings:
         codes[finding.about].add(finding.code)
@@ -154,7 +162,7 @@ def diagnose(snapshot: Snapshot) -> list[Finding]:
             covered |= {Code.FOREIGN_PODS, Code.FLAPPING, *(item.code for item in reported)}
         findings += (replace(item, about=hpa.key) for item in own if item.code not in covered)
     findings = prometheus.apply_reviews(findings, snapshot.reviews)
-    findings = _drop_superseded(_run(SYMPTOM_RULES, inputs, _drop_superseded(findings)))
+    findings = _drop_superseded(_run_on_set(SYMPTOM_RULES, inputs, _drop_superseded(findings)))
     return sorted(findings, key=lambda finding: (finding.severity != "problem", finding.about, finding.rank))
 
 
@@ -166,6 +174,39 @@ def _run(rules: Sequence[DiagnosisRule], inputs: Mapping[str, Any], findings: li
             found = dict.fromkeys(rule.check(**{name: available[name] for name in rule.inputs if name in available}))
             findings += [replace(item, link=item.link or item.code.link) for item in found]
     return findings
+
+
+def _run_on_set(rules: Sequence[DiagnosisRule], inputs: Mapping[str, Any], findings: list[Finding]) -> list[Finding]:
+    """Like `_run`, for rules about a set of HPAs. An HPA that makes a rule fail is left out of that rule."""
+    for rule in rules:
+        try:
+            findings = _run([rule], inputs, findings)
+        except Exception:  # noqa: BLE001  # The second run reports the error.
+            findings = _run_without_failing_hpas(rule, inputs, findings)
+    return findings
+
+
+def _run_without_failing_hpas(rule: DiagnosisRule, inputs: Mapping[str, Any], findings: list[Finding]) -> list[Finding]:
+    def run_on(keys: Collection[str]) -> list[Finding]:
+        subset = {name: [hpa for hpa in inputs[name] if hpa.key in keys] for name in ("hpas", "rejected")}
+        return _run([rule], {**inputs, **subset}, list(findings))
+
+    keys = {hpa.key for hpa in (*inputs["hpas"], *inputs["rejected"])}
+    errors: dict[str, Exception] = {}
+    for key in keys:
+        try:
+            run_on({key})
+        except Exception as error:  # noqa: BLE001
+            errors[key] = error
+    try:
+        findings = run_on(keys - errors.keys())
+    except Exception as error:  # noqa: BLE001  # No single HPA is the cause.
+        errors = dict.fromkeys(keys, error)
+    return [*findings, *(replace(_build_unchecked(error), about=key) for key, error in errors.items())]
+
+
+def _build_unchecked(error: Exception) -> Finding:
+    return Finding(Code.NOT_CHECKED, describe_bug(error), "", "advice", ("spec",), link="target")
 
 
 def _redirect(finding: Finding, origin: Origin | None) -> Finding:

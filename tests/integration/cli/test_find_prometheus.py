@@ -1,5 +1,6 @@
-"""Commands find Prometheus without a port forward, and send no credentials to a Service that they discovered."""
+"""Commands find Prometheus without a port forward, and only suggest a Service that they discovered."""
 
+import socket
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ from tests.integration.cli.fakes import FakeCluster, Servers
 from tests.support.cli import Result, run_cli
 from tests.support.fake_prometheus import FakePrometheus, fake_prometheus
 
+URL_FLAG = "--prometheus-url=http://prometheus.monitoring.svc:9090"
 RULES = "externalRules: [{seriesQuery: depth, resources: {namespaced: false}, metricsQuery: sum(depth)}]"
 POD = {
     "metadata": {"name": "prometheus-0"},
@@ -47,23 +49,65 @@ def list_rules(cluster: FakeCluster, directory: Path, *flags: str) -> Result:
     )
 
 
-def test_only_service_is_reached_without_credentials(
-    cluster: FakeCluster, prometheus: FakePrometheus, tmp_path: Path
-) -> None:
-    others = service("prometheus-operated"), service("prometheus-node-exporter", port=9100), service("web")
+def test_discovered_service_is_only_suggested(cluster: FakeCluster, prometheus: FakePrometheus, tmp_path: Path) -> None:
+    external = service("prometheus-server", "tenant", URL(prometheus.url).port or 0)
+    external["spec"]["externalName"] = "localhost"
+    others = service("prometheus-operated"), service("prometheus-node-exporter", port=9100), service("web"), external
     cluster.responses["/api/v1/services"] = {"items": [service("prometheus"), *others]}
     result = list_rules(cluster, tmp_path)
+    result.assert_error(3, f"pass {URL_FLAG}")
+    assert result.errors.count("--prometheus-url") == 1
+    assert prometheus.requests() == []
+
+    result = list_rules(cluster, tmp_path, URL_FLAG)
     assert (result.code, result.lines[1].split()[0]) == (0, "depth"), result
-    assert "http://prometheus.monitoring.svc:9090 (found in the cluster)" in result.errors
     assert {request.header("authorization") for request in prometheus.requests()} <= {None, ""}
     list_rules(cluster, tmp_path, "--prometheus-token-file=token").assert_error(2, "needs --prometheus-url")
 
 
-@pytest.mark.usefixtures("prometheus")
-def test_several_services_need_a_choice(cluster: FakeCluster, tmp_path: Path) -> None:
-    cluster.responses["/api/v1/services"] = {"items": [service("prometheus"), service("prometheus", "tenant")]}
-    list_rules(cluster, tmp_path).assert_error(2, "http://prometheus.tenant.svc:9090")
-    assert list_rules(cluster, tmp_path, "--prometheus-url=http://prometheus.monitoring.svc:9090").code == 0
+@pytest.fixture
+def outside_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Fail the lookup of a Service's name without asking a DNS server."""
+    resolve = socket.getaddrinfo
+
+    def fail_for_services(host: str, *arguments: Any, **options: Any) -> Any:
+        if host.endswith(".svc"):
+            raise socket.gaierror
+        return resolve(host, *arguments, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", fail_for_services)
+
+
+@pytest.mark.usefixtures("prometheus", "outside_cluster")
+@pytest.mark.parametrize(
+    ("forbidden", "flags"),
+    [
+        ("/api/v1/services", ()),
+        ("/monitoring/services/prometheus", (URL_FLAG,)),
+        ("/monitoring/pods", (URL_FLAG,)),
+        ("/portforward", (URL_FLAG,)),
+    ],
+)
+def test_developer_learns_the_permission_and_the_ways_on(
+    cluster: FakeCluster, tmp_path: Path, forbidden: str, flags: tuple[str, ...]
+) -> None:
+    cluster.responses |= {forbidden: 403, "/proxy/api/v1/query": 403}
+    result = list_rules(cluster, tmp_path, *flags)
+    for fragment in ("permission to get services/proxy", "pass --prometheus-url", "`create --query --force`"):
+        result.assert_error(3, fragment)
+
+
+@pytest.mark.usefixtures("prometheus", "outside_cluster")
+def test_permission_for_the_service_proxy_is_enough(cluster: FakeCluster, tmp_path: Path) -> None:
+    cluster.responses |= {
+        "/monitoring/services/prometheus": 403,
+        "/proxy/api/v1/query": {"status": "success", "data": {"resultType": "vector", "result": []}},
+        "/proxy/api/v1/labels": {"status": "success", "data": ["__name__"]},
+        "/proxy/api/v1/series": {"status": "success", "data": [{"__name__": "depth"}]},
+        "/proxy/api/v1/label/__name__/values": {"status": "success", "data": ["depth"]},
+    }
+    result = list_rules(cluster, tmp_path, URL_FLAG)
+    assert (result.code, result.lines[1].split()[0]) == (0, "depth"), result
 
 
 def test_installation_supplies_the_url_the_tenant_and_the_rules(
@@ -77,6 +121,7 @@ def test_installation_supplies_the_url_the_tenant_and_the_rules(
 
     result = run_cli("rules", cluster.flag(), servers.address_flag({SOURCES_PATH: handle}))
     assert (result.code, result.lines[1].split()[0]) == (0, "depth"), result
+    assert "using Prometheus at http://prometheus.monitoring:9090/prefix" in result.errors
     assert {(item.target[:15], item.header("x-scope-orgid")) for item in prometheus.requests()} == {
         ("/prefix/api/v1/", "a")
     }
