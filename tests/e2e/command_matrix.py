@@ -134,7 +134,8 @@ async def _create_user(plane: ControlPlane, namespace: str, role: str) -> Path:
 def _check_commands(cases: Mapping[str, Case], flags: Sequence[str]) -> None:
     def run(*arguments: str) -> Any:
         result = run_cli(*arguments, *flags, "--output=json")
-        assert not _OWN_ERRORS.findall(result.output + result.errors), arguments
+        errors = _OWN_ERRORS.findall(result.output + result.errors)
+        assert not errors, errors
         assert len(result.errors.splitlines()) <= 1, result
         return json.loads(result.output)
 
