@@ -71,6 +71,8 @@ async def check_matrix(directory: Path, *, is_builtin: bool, users: Sequence[str
             await _create_case(plane, server, namespace, name, case)
         address: tuple[str, ...] = ()
         if not is_builtin:
+            # The chart lets the controller list Events for its diagnosis. The built-in controller's role does not.
+            await plane.kubectl("create", "clusterrolebinding", "matrix", "--clusterrole=view", "--user=matrix")
             controller = await stack.enter_async_context(ControllerProcess.start(plane, "matrix"))
             address = (f"--introspection-address={controller.address('/top')}",)
         await _wait_until_settled(plane, namespace, len(cases))
