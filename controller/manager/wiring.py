@@ -6,6 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+import msgspec
+
 from controller.algorithm.record import SyncObserver, SyncRecord
 from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Settings
@@ -266,7 +268,9 @@ def _build_metrics_client(
         pod_counter=informers.pods,
         whole_cluster=not options.namespaces and options.shard is None,
     )
-    return build_metrics_router(options.sources, dependencies)
+    is_serving_shadow = options.shadow and bool(options.served_families)
+    settings = msgspec.structs.replace(options.sources, shares_served_results=is_serving_shadow)
+    return build_metrics_router(settings, dependencies)
 
 
 def _build_metrics_api(

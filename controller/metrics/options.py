@@ -100,6 +100,8 @@ class SourceSettings(msgspec.Struct, frozen=True):
         queries_file: The path of the configured queries, or empty. It needs `prometheus`.
         sample_times: Whether to query Prometheus for sample timestamps. None means only if a decision uses them.
         share_queries: Whether the HPAs of a namespace may share the query of a rule.
+        shares_served_results: Whether syncs reuse the results of the served metrics APIs. A shadow's syncs do, so that
+            they see what the active controller saw, and add no queries.
         sample_age_max_s: Older samples count as missing. 0 disables the limit.
     """
 
@@ -115,6 +117,7 @@ class SourceSettings(msgspec.Struct, frozen=True):
     sample_times: bool | None = None
     share_queries: bool = True
     sample_age_max_s: float = 0.0
+    shares_served_results: bool = False
 
     def chain(self, family: Family) -> tuple[str, ...]:
         """Return the source names of a family. The default is its Kubernetes metrics API."""

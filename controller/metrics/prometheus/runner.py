@@ -147,7 +147,8 @@ class QueryRunner:
             query.text, rule_line=scope.rule_line, rule_location=scope.rule_location, value_path=scope.value_path
         )
 
-        caches = self._for_served if IS_SERVED.get() else self._for_syncs
+        uses_served_caches = IS_SERVED.get() or self._settings.shares_served_results
+        caches = self._for_served if uses_served_caches else self._for_syncs
         needs_times = self._settings.sample_times
         if needs_times is None:
             needs_times = uses_times or self._settings.sample_age_max_s > 0

@@ -24,7 +24,7 @@ from controller.api.limits import REQUESTS_IN_FLIGHT_MAX, SAMPLES_PER_REQUEST
 from controller.manager.manager import Manager
 from controller.manager.options import OptionsError
 from controller.manager.wiring import build_manager
-from controller.metrics import MetricQuery, PodsReading, Sample
+from controller.metrics import ExternalQuery, MetricIdentifier, MetricQuery, PodsReading, Sample
 from controller.metrics.plugins import ThreadedPlugin
 from controller.metrics.throttled_log import READ_FAILED
 from controller.server.metrics_api.discovery import DISCOVERY_BYTES_MAX
@@ -207,6 +207,14 @@ async def test_secure_metrics_endpoint_needs_tls_and_a_token(tmp_path: Path) -> 
         url = f"https://{env.manager.server.metrics.address}/metrics"
         async with session.get(url) as response:
             assert response.status == 401
+
+
+async def test_shadow_syncs_reuse_the_served_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("controller.metrics.cache.SERVED_TTL_MAX_S", 3600)
+    async with run_controller(tmp_path, "--horizontal-pod-autoscaler-sync-period=1h") as env:
+        assert (await env.get(f"{EXTERNAL}/namespaces/default/sessions"))[0] == 200
+        await env.manager.control_loop.metrics.read(ExternalQuery("default", MetricIdentifier("sessions")))
+        assert len(env.prometheus.queries) == 1
 
 
 async def test_ca_rotation_also_ends_trust_in_open_connections(env: Environment, tmp_path: Path) -> None:
