@@ -26,6 +26,9 @@ SELECTOR_STEPS_MAX: Final = 2 * STEPS_MAX
 JOIN_STEPS_MAX: Final = 30
 """The evaluations of a join that copies labels. It can turn each series into a new series at every step."""
 
+GROUPED_K_MAX: Final = 20
+"""The k of topk and bottomk with groups. Prometheus reserves k samples for each group, even if it has one series."""
+
 ADDED_LABEL_BYTES_MAX: Final = 2048
 """The bytes of labels that a query may add for each stored series."""
 
@@ -200,6 +203,8 @@ class _Checker:
             raise PromqlError(f"the aggregation {node.op} is not allowed in an annotation; use a configured query")
         for token in node.modifier.labels if node.modifier else ():
             self._check_label(token)
+        if str(node.op) in ("topk", "bottomk") and node.modifier is not None:
+            _check_grouped_k(node)
         if node.param is not None:
             self.check(node.param, window)
         return self.check(node.expr, window)
@@ -272,6 +277,12 @@ def _check_string(text: str, role: str) -> None:
     size_bytes = len(text.encode())
     if size_bytes > STRING_BYTES_MAX[role]:
         raise PromqlError(f"a {role} has {size_bytes} bytes, the limit is {STRING_BYTES_MAX[role]}")
+
+
+def _check_grouped_k(node: parsed.AggregateExpr) -> None:
+    is_small = isinstance(node.param, parsed.NumberLiteral) and node.param.val <= GROUPED_K_MAX
+    if not is_small:
+        raise PromqlError(f"with by or without, the first argument of {node.op} must be a number up to {GROUPED_K_MAX}")
 
 
 def _find_largest(operands: list[_Labels]) -> _Labels:

@@ -69,6 +69,9 @@ def test_nested_ranges_offsets_and_steps_accumulate(
         (f'label_replace(up, "a", "{"x" * 257}", "", "")', "replacement has 257 bytes"),
         ('label_replace(up, "a", ("$1$1"), "a", "(.*)")', "must be a string"),
         ('count_values("a", up)', "count_values is not allowed"),
+        ("topk by (pod) (21, up)", "topk must be a number up to 20"),
+        ("topk without () (Inf, up)", "topk must be a number up to 20"),
+        ("bottomk(scalar(up), up) by (pod)", "bottomk must be a number up to 20"),
         ("limitk(1, up)", "limitk is not allowed"),
         (f'up{{a=~"(?:{"." * 11}){{1000}}"}}', "repeat counts"),
         ('up{a!~"(?:a*a*a*a*a*a*){1000}"}', "repeat counts"),
@@ -106,6 +109,11 @@ def test_unbounded_part_is_rejected_anywhere(query: str, message: str) -> None:
     for wrapper in WRAPPERS:
         with pytest.raises(PromqlError, match=message):
             restrict_to_namespace(wrapper % query, "shop")
+
+
+@pytest.mark.parametrize("query", ["topk by (pod) (20, up)", "bottomk(1000, up)"])
+def test_topk_with_a_small_k_or_one_group_is_accepted(query: str) -> None:
+    assert restrict_to_namespace(query, "shop").text.startswith(query[:4])
 
 
 def test_policy_is_added_to_the_tenant_s_matchers() -> None:
