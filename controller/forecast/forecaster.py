@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import statistics
 from array import array
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -26,7 +27,7 @@ from controller.api.spec import (
     load_key,
 )
 from controller.forecast.daily import DAY_MINUTES, HISTORY_DAYS, NO_METRIC, DailyPlan, build_plan
-from controller.forecast.warm_up import WARM_AGE_MAX_S, get_warm_age_s, measure_start_up_ns
+from controller.forecast.warm_up import WARM_AGE_MAX_S, get_warm_age_s, list_start_ups_ns
 from controller.metrics.prometheus.history import STEP_S, LoadHistory
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.scope import ScopedQuery
@@ -56,7 +57,7 @@ class _Entry(msgspec.Struct):
         targets: The load per pod of each metric.
         warm_up_ns: The `warm-up` annotation.
         start_up_ns: The usual time until a pod is ready, by which the floor leads a peak.
-        slowest_start_up_ns: The highest such time of any sync since the last plan, or None. Pods start more slowly when
+        slowest_start_up_ns: The longest such time of any pod since the last plan, or None. Pods start more slowly when
             the floor adds many at once, and those pods are gone by the next refresh.
     """
 
@@ -94,14 +95,15 @@ class Forecaster:
             return Forecast(None, NO_METRIC)
 
         entry = self._update_entry(autoscaler, metadata, targets)
-        if (start_up_ns := measure_start_up_ns(pods)) is not None:
-            entry.slowest_start_up_ns = max(start_up_ns, entry.slowest_start_up_ns or 0)
+        # With the median, a minority of slow pods would be enough for the floor to learn from their start-up.
+        if start_ups_ns := list_start_ups_ns(pods):
+            entry.slowest_start_up_ns = max(*start_ups_ns, entry.slowest_start_up_ns or 0)
 
         minute = self._now_minute()
         if minute >= entry.refresh_minute:
             entry.refresh_minute = math.inf
-            usual_ns = measure_start_up_ns(pods, _START_UP_MAX_NS)
-            entry.start_up_ns = _START_UP_DEFAULT_NS if usual_ns is None else usual_ns
+            usual_ns = list_start_ups_ns(pods, _START_UP_MAX_NS)
+            entry.start_up_ns = statistics.median_high(usual_ns or [_START_UP_DEFAULT_NS])
             if (requester := Requester(autoscaler.namespace, autoscaler.name)) not in self._waiting:
                 self._waiting.add(requester)
                 self._requests.put_nowait(requester)

@@ -1,7 +1,6 @@
 """The age from which a pod's usage counts as load in the history of the daily floor."""
 
 import math
-import statistics
 from collections.abc import Iterable
 from typing import Final
 
@@ -16,15 +15,14 @@ WARM_AGE_MAX_S: Final = 6 * 3_600
 """Limits the range of the history's queries, because a tenant chooses the warm-up."""
 
 
-def measure_start_up_ns(pods: Iterable[Pod], limit_ns: int = START_UP_MAX_NS) -> int | None:
-    """Return the median time from start to readiness, or None if no pod became ready within `limit_ns`."""
+def list_start_ups_ns(pods: Iterable[Pod], limit_ns: int = START_UP_MAX_NS) -> list[int]:
+    """Return the time from start to readiness of each pod that became ready within `limit_ns`."""
     times_ns = (
         pod.ready.since_ns - pod.started_ns
         for pod in pods
         if pod.started_ns and pod.ready and pod.ready.status == "True"
     )
-    plausible_ns = [time_ns for time_ns in times_ns if 0 <= time_ns <= limit_ns]
-    return statistics.median_high(plausible_ns) if plausible_ns else None
+    return [time_ns for time_ns in times_ns if 0 <= time_ns <= limit_ns]
 
 
 def get_warm_age_s(start_up_ns: int | None, warm_up_ns: int) -> int:

@@ -217,7 +217,7 @@ def request_plan(history: StubHistory, start_ups_s: list[int], warm_up: str = "0
 @pytest.mark.parametrize(
     ("start_ups_s", "warm_up", "warm_age_s"),
     [
-        ([30, 30, 2_000], "0s", 150),
+        ([30, 30, 2_000], "0s", 2_120),
         ([1_500, 1_500], "0s", 1_620),
         ([30, 80_000, 80_000], "20m", 1_230),
         ([80_000], "0s", 3_720),
