@@ -110,6 +110,12 @@ class LoadHistory:
             promql = restrict_to_namespace(annotated, query.namespace, self._policy)
         except PromqlError as error:
             raise PrometheusError(f"invalid annotation {ANNOTATION}: {error}", "query") from error
+        # Such a join can create new series at every step, and a range query has far more than `JOIN_STEPS_MAX`.
+        if promql.copies_labels:
+            raise PrometheusError(
+                f"the annotated query {query.metric.name} has a join that copies labels; use a configured query",
+                "undefined",
+            )
         return ScopedQuery(promql.text, Scope(query.namespace, self._policy.namespace_label))
 
     async def read(self, query: ScopedQuery, start_s: int, end_s: int) -> dict[int, float]:

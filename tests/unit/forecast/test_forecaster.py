@@ -6,6 +6,7 @@ from typing import Any, cast
 
 import pytest
 
+from controller.api.annotations import Queries
 from controller.api.limits import PREDICTIVE_QUERIES_MAX, PREDICTIVE_READ_MAX_S
 from controller.api.observed import Forecast, Observation
 from controller.api.spec import Autoscaler, ExternalMetric, MetricIdentifier, Spec, Target
@@ -245,3 +246,14 @@ async def test_new_plan_uses_the_slowest_start_since_the_last_plan(monkeypatch: 
     assert history.warm_ages_s == [150, 780, 270]
     assert forecast.replicas is None
     assert "to warm up" in forecast.detail
+
+
+async def test_annotated_join_has_history_only_if_it_copies_no_labels() -> None:
+    history = LoadHistory(cast("Any", None))
+    metric = b.pods_metric(1000, name="busy")
+
+    query = await history.build_query(b.hpa(metric), metric, Queries({"busy": "a * on () group_left () b"}), 150)
+    assert "group_left" in query.text
+
+    with pytest.raises(PrometheusError, match="copies labels"):
+        await history.build_query(b.hpa(metric), metric, Queries({"busy": "a * on () group_left (c) topk(1, b)"}), 150)
