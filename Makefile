@@ -151,7 +151,7 @@ e2e-isolation:
 
 e2e-slow:
 	$(BIN)/python -m tests.support.cluster.build keda-operator keda-metrics-apiserver
-	$(BIN)/python -m pytest tests/e2e/keda tests/e2e/long $(SLOW_DEMO_TEST)
+	ALL_SETUPS=1 $(BIN)/python -m pytest tests/e2e/prometheus/test_events.py tests/e2e/keda tests/e2e/long $(SLOW_DEMO_TEST)
 
 .PHONY: side-by-side
 side-by-side: $(VENV)/.development e2e-tools ## Compare scenarios with the built-in controller (needs Go; KUBERNETES=1.29 to 1.38 selects a release)

@@ -108,7 +108,9 @@ def wrap_block(lines: Iterable[str], width: int) -> list[str]:
         if len(text) > _SENTENCE_CHARACTERS_MAX:
             text = _cut_sentence(text)
         indent = text[: len(text) - len(text.lstrip())]
-        wrapped += wrap_line(text.strip(), width, indent)
+        # Only verbatim lines may have their indent, or a tenant's text could be wrapped to look like a command.
+        hanging = min(2, _VERBATIM_INDENT - len(indent) - 2)
+        wrapped += wrap_line(text.strip(), width, indent, max(0, hanging))
     return wrapped
 
 

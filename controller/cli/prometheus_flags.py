@@ -17,7 +17,7 @@ from controller.util.flags import add_all, namespace
 if TYPE_CHECKING:
     from controller.tools.client.prometheus import ClusterAccess
     from controller.tools.introspection.routes.sources import Sources
-    from controller.tools.resolver.model import Workload
+    from controller.tools.resolver.model import ScaleTarget
 
 
 def add_prometheus_flags(parser: argparse.ArgumentParser) -> None:
@@ -29,7 +29,7 @@ def add_prometheus_flags(parser: argparse.ArgumentParser) -> None:
     concurrency = SERVER_FLAGS["concurrent_max"]
     group = parser.add_argument_group("Prometheus connection", description)
     add_all(group, (flag for flag in SERVER_FLAGS.values() if flag is not concurrency))
-    parser.set_defaults(prometheus_concurrency=concurrency.default)
+    parser.set_defaults(prometheus_concurrency=concurrency.default, prometheus_nan_as_zero=False)
 
 
 def add_workload_flags(parser: argparse.ArgumentParser) -> None:
@@ -37,6 +37,7 @@ def add_workload_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "workload", type=_parse_workload, metavar="TYPE/NAME", help="the workload, such as deployment/web"
     )
+    parser.add_argument("workload_name", nargs="?", type=_parse_workload, help=argparse.SUPPRESS)
     parser.add_argument(
         "-n",
         "--namespace",
@@ -48,11 +49,19 @@ def add_workload_flags(parser: argparse.ArgumentParser) -> None:
     add_connection_flags(parser)
 
 
-def _parse_workload(text: str) -> tuple[str, str]:
-    found = re.fullmatch(r"([A-Za-z][-A-Za-z0-9.]*)/([a-z0-9][-a-z0-9.]*)", text)
-    if found is None:
+def _parse_workload(text: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9][-A-Za-z0-9.]*(/[a-z0-9][-a-z0-9.]*)?", text):
         raise argparse.ArgumentTypeError(f"{text!r} is not TYPE/NAME, such as deployment/web")
-    return found[1], found[2]
+    return text
+
+
+def _split_workload(args: argparse.Namespace) -> tuple[str, str]:
+    """Return the two parts of `TYPE/NAME`, which kubectl also accepts as two arguments."""
+    text = "/".join(filter(None, (args.workload, args.workload_name)))
+    prefix, _, name = text.partition("/")
+    if not name or "/" in name:
+        raise UsageError(f"{text!r} is not TYPE/NAME, such as deployment/web")
+    return prefix, name
 
 
 def read_server_settings(args: argparse.Namespace) -> ServerSettings | None:
@@ -74,24 +83,20 @@ def print_note(message: str) -> None:
 @asynccontextmanager
 async def open_workload(
     args: argparse.Namespace, *, may_write: bool = False
-) -> AsyncIterator[tuple["ClusterAccess", "Workload"]]:
+) -> AsyncIterator[tuple["ClusterAccess", "ScaleTarget"]]:
     """Connect to the cluster and read the workload. A failure of Prometheus in the block becomes UnreachableError."""
     from controller.kube.leaderelection.elector import AlwaysLeading  # noqa: PLC0415 - too slow for help
     from controller.metrics.prometheus.responses import PrometheusError  # noqa: PLC0415
     from controller.tools.client import client, prometheus  # noqa: PLC0415
     from controller.tools.resolver import workload  # noqa: PLC0415
 
+    prefix, name = _split_workload(args)
     location = build_location(args)
     async with client.connect_cluster(location, AlwaysLeading() if may_write else None) as (connection, rest):
         cluster = await prometheus.read_installation(location, connection, rest)
-        target = await workload.find_target(cluster, *args.workload)
+        namespace = args.namespace or connection.config.namespace or "default"
         try:
-            yield (
-                cluster,
-                await workload.read_workload(
-                    cluster, args.namespace or connection.config.namespace or "default", target
-                ),
-            )
+            yield cluster, await workload.find_workload(cluster, namespace, prefix, name)
         except PrometheusError as error:
             raise (UsageError if error.is_query_error else UnreachableError)(str(error)) from error
 

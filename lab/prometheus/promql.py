@@ -38,13 +38,23 @@ _ARITHMETIC: Final[Mapping[str, Callable[[float, float], float]]] = {
     "*": operator.mul,
     "/": lambda left, right: left / right if right else left * math.inf,  # 0/0 is NaN, as in Prometheus
 }
+_COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {"==": operator.eq, ">=": operator.ge}
 _OVER_TIME: Final[Mapping[str, Callable[[list[float]], float]]] = {
+    "count_over_time": len,
+    "sum_over_time": sum,
+    "min_over_time": min,
+    "max_over_time": max,
     "last_over_time": lambda values: values[-1],
     "changes": lambda values: sum(old != new for old, new in itertools.pairwise(values)),
     "resets": lambda values: sum(old > new for old, new in itertools.pairwise(values)),
 }
 _SUPPORTED: Final = ", ".join(
-    ("selectors, rate, increase, timestamp, vector, topk", *_OVER_TIME, *_AGGREGATIONS, "+ - * /, and, or, unless")
+    (
+        "selectors, offset, rate, increase, timestamp, vector, topk, clamp_min, label_replace",
+        *_OVER_TIME,
+        *_AGGREGATIONS,
+        "+ - * /, == and >= with a number, and, or, unless",
+    )
 )
 _EXTRAPOLATION_THRESHOLD: Final = 1.1
 """The largest gap at the edge of a range that is fully extrapolated, in average sample intervals."""
@@ -126,6 +136,8 @@ class _Evaluator:
                 raise UnsupportedPromQLError(f"the expression {node}")
 
     def select_range(self, matrix: ast.MatrixSelector) -> Matrix:
+        if matrix.vector_selector.offset:
+            raise UnsupportedPromQLError(f"the offset of the range {matrix}")
         start_s = self._at_s - matrix.range.total_seconds()
         return {
             frozenset(series.labels.items()): samples
@@ -134,14 +146,20 @@ class _Evaluator:
         }
 
     def _select_latest_samples(self, selector: ast.VectorSelector) -> Iterator[tuple[Labels, float, float]]:
+        at_s = self._at_s - (selector.offset.total_seconds() if selector.offset else 0)
         for series in _select(selector, self._store):
-            if sample := find_sample_at(series, self._at_s):
+            if sample := find_sample_at(series, at_s):
                 yield frozenset(series.labels.items()), *sample
 
     def _call(self, node: ast.Call) -> Vector:
         match node.func.name, node.args:
             case "vector", [argument]:
                 return _as_vector(self.evaluate(argument))
+            case "clamp_min", [argument, ast.NumberLiteral() as bound]:
+                vector = _as_vector(self.evaluate(argument))
+                return _drop_names((labels, max(value, bound.val)) for labels, value in vector.items())
+            case "label_replace", [argument, *literals]:
+                return _copy_label(_as_vector(self.evaluate(argument)), literals)
             case "timestamp", [ast.VectorSelector() as selector]:
                 return _drop_names((labels, at_s) for labels, at_s, _ in self._select_latest_samples(selector))
             case "rate" | "increase", [ast.MatrixSelector() as matrix]:
@@ -162,6 +180,21 @@ class _Evaluator:
                 raise UnsupportedPromQLError(f"the call {node}")
 
 
+def _copy_label(vector: Vector, literals: list[ast.Expr]) -> Vector:
+    """Evaluate the form of label_replace that copies one label to another."""
+    match [item.val for item in literals if isinstance(item, ast.StringLiteral)]:
+        case [destination, "$1", source, "(.+)"]:
+            result = {}
+            for labels, value in vector.items():
+                copied = dict(labels)
+                if source in copied:
+                    copied[destination] = copied[source]
+                result[frozenset(copied.items())] = value
+            return result
+        case _:
+            raise UnsupportedPromQLError("label_replace with other arguments than $1 and (.+)")
+
+
 def _parse(query: str) -> ast.Expr:
     try:
         return ast.parse(query)
@@ -170,7 +203,7 @@ def _parse(query: str) -> ast.Expr:
 
 
 def _select(selector: ast.VectorSelector, store: SeriesStore) -> Iterator[StoredSeries]:
-    if selector.offset or selector.at or selector.matchers.or_matchers:
+    if selector.at or selector.matchers.or_matchers:
         raise UnsupportedPromQLError(f"the modifier in {selector}")
     name = selector.name
     matchers = selector.matchers.matchers
@@ -205,6 +238,9 @@ def _aggregate(node: ast.AggregateExpr, vector: Vector) -> Vector:
 
 def _apply_operator(node: ast.BinaryExpr, left: Vector | float, right: Vector | float) -> Vector | float:
     symbol = str(node.op)
+    is_filter = not (node.modifier and node.modifier.return_bool)
+    if symbol in _COMPARISONS and is_filter and isinstance(left, dict) and not isinstance(right, dict):
+        return {labels: value for labels, value in left.items() if _COMPARISONS[symbol](value, right)}
     if symbol not in (*_ARITHMETIC, "and", "or", "unless"):
         raise UnsupportedPromQLError(f"the operator {symbol}")
     if isinstance(left, dict):

@@ -3,63 +3,73 @@
 import argparse
 import sys
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Final
-
-import msgspec
+from typing import TYPE_CHECKING, Any, Final, TextIO
 
 from controller.api import quantity
 from controller.cli.connection_flags import build_location
 from controller.cli.flags import add_output_flag, strip_resource_type
-from controller.cli.hints import qualify_commands
-from controller.cli.output import get_width, print_error, print_lines, wrap_line
+from controller.cli.output import get_width, print_error, print_lines, print_object, wrap_line
 from controller.cli.prometheus_flags import add_workload_flags, open_workload, print_note, read_server_settings
 from controller.tools.errors import EXIT_FAILED, EXIT_OK, CommandError, UsageError
+from controller.tools.shell import Command, format_commands
 from controller.util.flags import int_between
 from controller.util.text import escape_controls
 
 if TYPE_CHECKING:
     from controller.tools.client.prometheus import ClusterAccess
-    from controller.tools.resolver.definition import Definition
-    from controller.tools.resolver.model import Workload
-    from controller.tools.resolver.resolver import Resolver
+    from controller.tools.resolver.create import CreateRequest, Creator, Draft
+    from controller.tools.resolver.installation import InstallationCheck
+    from controller.tools.resolver.model import UnresolvedError
 
 USAGE: Final = "TYPE/NAME (--metric SELECTOR | --query PROMQL) --target VALUE --max COUNT [FLAGS]"
 _LABEL_WIDTH: Final = 10
+_COUNT_MAX: Final = 2**31 - 1
+_DRY_RUN_SUFFIXES: Final = {"none": "", "client": " (dry run)", "server": " (server dry run)"}
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `create`. Those that `kubectl autoscale` also has mean the same."""
-    source = parser.add_mutually_exclusive_group(required=True)
-    count = int_between(1, 2**31 - 1)
+    add = parser.add_argument
+    source = parser.add_mutually_exclusive_group()
     source.add_argument(
         "--metric", metavar="SELECTOR", help="series name, with matchers if needed, to derive a query from"
     )
-    source.add_argument("--query", metavar="PROMQL", help="query to use as written")
-    parser.add_argument(
-        "--target",
-        required=True,
-        type=_parse_amount,
-        metavar="VALUE",
-        help="value per pod, and per second for a counter",
+    source.add_argument("--query", metavar="PROMQL", type=str.strip, help="query to check, and to use as written")
+    add("--target", type=_parse_amount, metavar="VALUE", help="value per pod, and per second for a counter")
+    add("--max", type=int_between(1, _COUNT_MAX), metavar="COUNT", help="upper limit for the replicas")
+    add("--min", type=int_between(0, _COUNT_MAX), metavar="COUNT", help="lower limit for the replicas (default 1)")
+    add("--cpu", type=_parse_cpu, metavar="TARGET", help="also scale on CPU, such as 70%% or 500m")
+    add("--name", type=strip_resource_type, metavar="NAME", help="name of the HPA (default: the workload's name)")
+    add(
+        "--replace-metric",
+        metavar="NAME",
+        help="change this metric of the existing HPA, with its guard, and keep everything else",
     )
-    parser.add_argument("--max", required=True, type=count, metavar="COUNT", help="upper limit for the replicas")
-    parser.add_argument(
-        "--min", default=1, type=count, metavar="COUNT", help="lower limit for the replicas (default 1)"
+    add(
+        "--target-type",
+        choices=("AverageValue", "Value"),
+        metavar="TYPE",
+        help="AverageValue for a total that the pods share, or Value for a level that each pod has (default: inferred)",
     )
-    parser.add_argument("--cpu", type=_parse_cpu, metavar="TARGET", help="also scale on CPU, such as 70%% or 500m")
-    parser.add_argument(
-        "--name", type=strip_resource_type, metavar="NAME", help="name of the HPA (default: the workload's name)"
+    add(
+        "--absent-as-zero",
+        choices=("true", "false"),
+        metavar="true|false",
+        help="whether an absent series of --metric means no load (default: inferred)",
     )
-    parser.add_argument(
+    add("--force", action="store_true", help="use --query without Prometheus, checks or a guard; needs --target-type")
+
+    # As in kubectl, the mode needs an equals sign, so that the flag can precede the workload.
+    parser.set_defaults(dry_run="none")
+    add(
         "--dry-run",
-        nargs="?",
+        action="store_const",
         const="client",
-        default="none",
-        choices=("none", "client", "server"),
-        metavar="MODE",
-        help="check everything but create nothing; server also lets the API server validate the HPA",
+        help="check everything but change nothing; --dry-run=server also lets the API server validate the HPA",
     )
-    parser.add_argument("-y", "--yes", action="store_true", help="create the HPA even if it will remove pods")
+    for mode in _DRY_RUN_SUFFIXES:
+        add(f"--dry-run={mode}", dest="dry_run", action="store_const", const=mode, help=argparse.SUPPRESS)
+    add("-y", "--yes", action="store_true", help="continue even if the HPA will remove pods")
     add_output_flag(parser)
     add_workload_flags(parser)
 
@@ -76,181 +86,209 @@ def _parse_amount(text: str) -> str:
 def _parse_cpu(text: str) -> dict[str, Any]:
     target: dict[str, Any]
     if text.endswith("%"):
-        target = {"type": "Utilization", "averageUtilization": int_between(1, 2**31 - 1)(text[:-1])}
+        target = {"type": "Utilization", "averageUtilization": int_between(1, _COUNT_MAX)(text[:-1])}
     else:  # Like `kubectl autoscale`, read a bare number as millicores.
         target = {"type": "AverageValue", "averageValue": _parse_amount(f"{text}m" if text.isdigit() else text)}
     return {"type": "Resource", "resource": {"name": "cpu", "target": target}}
 
 
-async def run(args: argparse.Namespace) -> int:  # noqa: PLR0915
-    """Resolve the metric, run it, and create the HPA. Exit with 1 if it would not scale correctly."""
-    from controller.api.codec.watched import decode_watched_autoscaler
-    from controller.kube.list_watch import Collection, list_objects
-    from controller.tools.resolver.create import choose_name
-    from controller.tools.resolver.model import UnresolvedError
-    from controller.tools.resolver.workload import open_resolver
+def _check_flags(args: argparse.Namespace) -> None:
+    """Raise UsageError for flags that are missing or contradict each other."""
+    if not (args.metric or args.query):
+        hint = (
+            "to scale on CPU alone, use `kubectl autoscale`" if args.cpu else "`kubectl hpa metrics` lists the metrics"
+        )
+        raise UsageError(f"pass --metric or --query; {hint}")
+    if args.force and not (args.query and args.target_type):
+        raise UsageError("--force needs --query and --target-type")
+    if args.absent_as_zero and args.query:
+        raise UsageError("--absent-as-zero needs --metric, because --query is used as written")
 
-    if args.min > args.max:
+    if args.replace_metric:
+        if args.min is not None or args.max or args.cpu:
+            raise UsageError("--replace-metric keeps the rest of the HPA, so omit --min, --max and --cpu")
+    elif not (args.target and args.max):
+        raise UsageError("a new HPA needs --target and --max")
+    elif args.min is not None and args.min > args.max:
         raise UsageError(f"--min {args.min} is greater than --max {args.max}")
-    server = read_server_settings(args)
-    others = [args.cpu] if args.cpu else []
+
+
+def _build_request(args: argparse.Namespace) -> "CreateRequest":
+    from controller.tools.resolver.create import CreateRequest
+    from controller.tools.resolver.model import Overrides
+
+    return CreateRequest(
+        selector=args.metric or "",
+        query=args.query or "",
+        name=args.name or "",
+        target=args.target or "",
+        limits=(1 if args.min is None else args.min, args.max or 1),
+        others=(args.cpu,) if args.cpu else (),
+        replaced=args.replace_metric or "",
+        overrides=Overrides(args.target_type, {"true": True, "false": False}.get(args.absent_as_zero)),
+        is_dry_run=args.dry_run != "none",
+    )
+
+
+async def run(args: argparse.Namespace) -> int:
+    """Resolve the metric, run it, and write the HPA. Exit with 1 if it would not scale correctly."""
+    from controller.tools.resolver.create import Creator
+    from controller.tools.resolver.model import UnresolvedError
+
+    _check_flags(args)
     async with open_workload(args, may_write=True) as (cluster, workload):
-        target = workload.target
-        name = args.name or workload.target.name
-        bodies = list_objects(cluster.client, Collection("horizontalpodautoscalers", workload.namespace))
-        hpas = [decode_watched_autoscaler(body)[0] async for body in bodies]
-        current = [hpa for hpa in hpas if (hpa.spec.target.kind, hpa.spec.target.name) == (target.kind, target.name)]
-        if current and (args.dry_run == "none" or any(hpa.name != name for hpa in current)):
-            raise CommandError(
-                f"HPA {current[0].key} already scales {target.kind} {target.name}, and two HPAs would stop each other; "
-                f"to replace it, add `--name {current[0].name} --dry-run -o yaml` and apply the output"
-            )
+        creator = await Creator.open(cluster, workload, _build_request(args))
         try:
-            async with open_resolver(cluster, server, print_note) as resolver:
-                definition = await _define(resolver, workload, args)
-                definition = choose_name(definition, name, [hpa for hpa in hpas if hpa not in current], cluster.sources)
-                trial = await resolver.run(workload, definition, args.target, others)
+            draft = await _build_draft(creator, cluster, args)
         except UnresolvedError as error:
-            print_error(str(error), EXIT_FAILED)
-            sys.stderr.write("Try:\n" if error.choices else "")
-            sys.stderr.writelines(f"  {escape_controls(choice)}\n" for choice in error.choices)
-            return EXIT_FAILED
-        desired = min(max(trial.proposed, args.min), args.max)
-        manifest = _build_manifest(workload, definition, args)
-        limit = f" (the metric asks for {trial.proposed})" if desired != trial.proposed else ""
-        kind = "Pods" if definition.is_per_pod else "External"
-        _report(args, "Evidence", definition.evidence)
-        _report(args, "Query", [definition.query], is_wrapped=False)
-        _report(args, "Metric", [f"{definition.name} ({kind})"])
-        _report(args, "Value", [f"{trial.describe_value()}; the target is {args.target}"])
-        _report(args, "Replicas", [f"{trial.replicas} now, {desired} with this HPA{limit}"])
-        _report(args, "Warning", [*definition.warnings, *(f"no scale-down while: {text}" for text in trial.errors)])
-        if definition.is_average and 0 < max(trial.values.values()) <= 1 < quantity.milli(args.target) / 1000:
-            _report(args, "Warning", [f"if this metric is a fraction, it can never reach the target {args.target}"])
-        obstacle = await _find_obstacle(cluster, workload, definition, args)
-        if not obstacle and args.dry_run == "none" and desired < trial.replicas:
-            _confirm(f"this HPA will scale {target.name} down from {trial.replicas} to {desired}", args)
-        if not obstacle and args.dry_run != "client" and not current:
-            await _create(cluster, manifest, is_dry_run=args.dry_run == "server")
-    if not obstacle or args.dry_run != "none":
-        _print_result(manifest, args, is_possible=not obstacle)
-    return print_error(qualify_commands(obstacle, args), EXIT_FAILED) if obstacle else EXIT_OK
+            return _print_question(error, args)
+        if creator.is_for_keda:
+            return _print_trigger(draft, creator)
+        return await _apply(creator, cluster, draft, args)
 
 
-async def _define(resolver: "Resolver", workload: "Workload", args: argparse.Namespace) -> "Definition":
-    from controller.metrics.prometheus.promql.literals import PromqlError
-    from controller.metrics.prometheus.promql.selectors import NAME, parse_series_selector
-    from controller.tools.resolver.model import Selector
-    from controller.tools.resolver.written import define_query
+async def _build_draft(creator: "Creator", cluster: "ClusterAccess", args: argparse.Namespace) -> "Draft":
+    from controller.tools.resolver.workload import build_settings, open_resolver
 
-    try:
-        if args.query is not None:
-            return await define_query(resolver, workload, args.query.strip())
-        matchers = parse_series_selector(args.metric)
-    except PromqlError as error:
-        hint = "" if args.query is not None else "; pass an expression with --query"
-        raise UsageError(f"{'--query' if hint == '' else '--metric'}: {error}{hint}") from error
-    if not (names := [item.value for item in matchers if item[:2] == (NAME, "=")]):
-        raise UsageError(f"--metric {args.metric!r} has no series name; `kubectl hpa metrics` lists the names")
-    return await resolver.resolve(workload, Selector(names[0], tuple(item for item in matchers if item.label != NAME)))
+    if args.force:
+        return await creator.force(build_settings(cluster))
+    async with open_resolver(cluster, read_server_settings(args), print_note) as resolver:
+        return await creator.derive(resolver)
 
 
-def _build_manifest(workload: "Workload", definition: "Definition", args: argparse.Namespace) -> dict[str, Any]:
-    target = workload.target
-    annotations = definition.build_annotations()
-    metadata = {"name": args.name or target.name, "namespace": workload.namespace}
-    return {
-        "apiVersion": "autoscaling/v2",
-        "kind": "HorizontalPodAutoscaler",
-        "metadata": metadata | ({"annotations": annotations} if annotations else {}),
-        "spec": {
-            "scaleTargetRef": {"apiVersion": target.api_version, "kind": target.kind, "name": target.name},
-            "minReplicas": args.min,
-            "maxReplicas": args.max,
-            "metrics": [definition.build_metric(args.target), *([args.cpu] if args.cpu else [])],
-        },
-    }
+async def _apply(creator: "Creator", cluster: "ClusterAccess", draft: "Draft", args: argparse.Namespace) -> int:
+    from controller.tools.resolver.installation import check_installation
 
-
-def _report(args: argparse.Namespace, label: str, texts: Iterable[str], *, is_wrapped: bool = True) -> None:
-    """Print a labelled block. Standard output is left to the manifest if one was asked for."""
-    indent = " " * _LABEL_WIDTH
+    # Standard output is left to the manifest if one was asked for.
     stream = sys.stdout if args.output == "text" else sys.stderr
-    lines = [
-        line
-        for text in map(escape_controls, texts)
-        for line in (wrap_line(text, get_width(), indent) if is_wrapped else [indent + text])
-    ]
-    for index, line in enumerate(lines):
-        stream.write(f"{label + ':':<{_LABEL_WIDTH}}{line[_LABEL_WIDTH:]}\n" if index == 0 else f"{line}\n")
+    installation = await check_installation(
+        cluster, build_location(args), draft.manifest["metadata"]["namespace"], draft.metric
+    )
+    warnings = [*draft.warnings, installation.warning]
+    if creator.origin is not None:
+        warnings.append(f"{creator.origin} generates this HPA, so make the same change there")
+    _print_draft(stream, draft, filter(None, warnings))
+    _print_upgrade(stream, draft, installation)
+
+    verb = "changed" if args.replace_metric else "created"
+    if installation.obstacle:
+        if args.dry_run != "none":
+            _print_manifest(draft, args)
+        return print_error(f"not {verb}: {installation.obstacle}", EXIT_FAILED)
+
+    if args.dry_run == "none" and not args.yes:
+        await _confirm_scale_down(draft, verb)
+    is_preview = creator.existing is not None and not args.replace_metric
+    if args.dry_run != "client" and not is_preview:
+        await creator.write(await creator.refresh(draft), is_server_dry_run=args.dry_run == "server")
+    _print_manifest(draft, args)
+    if args.output == "text":
+        outcome = "configured" if args.replace_metric else "created"
+        name = draft.manifest["metadata"]["name"]
+        print_lines(f"horizontalpodautoscaler.autoscaling/{name} {outcome}{_DRY_RUN_SUFFIXES[args.dry_run]}")
+    return EXIT_OK
+
+
+def _print_question(error: "UnresolvedError", args: argparse.Namespace) -> int:
+    print_error(str(error), EXIT_FAILED)
+    if error.choices:
+        sys.stderr.write("Try:\n")
+        sys.stderr.writelines(f"  {format_commands(Command(choice))}\n" for choice in error.choices)
+    if not args.force:
+        sys.stderr.write("To use a query without these checks, pass --query, --target-type and --force.\n")
+    return EXIT_FAILED
+
+
+def _print_draft(stream: TextIO, draft: "Draft", warnings: Iterable[str]) -> None:
+    metric = draft.metric
+    _print_block(stream, "Evidence", metric.evidence)
+    _print_block(stream, "Query", metric.query.split("\n"), is_wrapped=False)
+    if metric.guard:
+        purpose = f"a second metric blocks scale-down until the data has been complete for {metric.guard_delay_s}s"
+        _print_block(stream, "Guard", [purpose])
+    kind = "Pods" if metric.is_per_pod else f"External, {metric.target_type}"
+    _print_block(stream, "Metric", [f"{metric.name} ({kind})"])
+    _print_trial(stream, draft)
+    _print_block(stream, "Warning", warnings)
+
+
+def _print_trial(stream: TextIO, draft: "Draft") -> None:
+    trial = draft.trial
+    if trial is None:
+        return
+    _print_block(stream, "Value", [f"{trial.describe_value()}; the target is {draft.target}"])
+    replicas = f"{trial.replicas} now, {draft.desired} with this HPA"
+    if draft.desired != trial.proposed:
+        replicas += f" (the metric asks for {trial.proposed})"
+    _print_block(stream, "Replicas", [replicas])
+
+
+def _print_upgrade(stream: TextIO, draft: "Draft", installation: "InstallationCheck") -> None:
+    if installation.upgrade is None:
+        return
+    metric = draft.metric
+    namespace = draft.manifest["metadata"]["namespace"]
+    _print_block(stream, "Access", [f"{metric.describe_access()}; only HPAs of {namespace} can use it"])
+    _print_block(stream, "Install", [f"{metric.value_reason}, so the query belongs in the chart's values:"])
+    stream.write(f"  {format_commands(installation.upgrade)}\n")
     stream.flush()
 
 
-async def _find_obstacle(
-    cluster: "ClusterAccess", workload: "Workload", definition: "Definition", args: argparse.Namespace
-) -> str:
-    """Return why the active controller could not read the metric, or "". Print the rule if it lacks one."""
-    from controller.tools.resolver import create
-
-    sources = cluster.sources
-    if definition.rule is not None and not create.is_rule_installed(definition, sources):
-        instruction, snippet = create.format_rule_steps(definition, sources, sources.rules if sources else "")
-        _report(args, "Rule", [f"{definition.rule_reason}, so {instruction}:"])
-        (sys.stdout if args.output == "text" else sys.stderr).writelines(
-            f"    {escape_controls(line)}\n" for line in snippet.splitlines()
-        )
-        _report(args, "Access", [definition.describe_readers()])
-        if sources is not None or not cluster.is_forbidden:
-            return "not created: the controller needs the rule above; install it, and run this command again"
-        return "not created: you may not see whether the rule is installed; then add `--dry-run -o yaml` and apply that"
-    if sources is None and cluster.is_forbidden:
-        _report(args, "Warning", ["you may not read the installation, so check the result with `kubectl describe hpa`"])
-        return ""
-    if sources is None:
-        return f"not created: only hpa-controller reads the query; install it with prometheus.url ({cluster.problem})"
-    is_other_active = await create.is_other_controller_active(cluster, build_location(args), workload.namespace)
-    if obstacle := create.find_obstacle(definition, sources, is_other_active=bool(is_other_active)):
-        return f"not created: {obstacle}"
-    if is_other_active is None and create.find_obstacle(definition, sources, is_other_active=True):
-        _report(args, "Warning", ["if the built-in HPA controller still runs, it needs metricsApi.enabled=true"])
-    return ""
+def _print_trigger(draft: "Draft", creator: "Creator") -> int:
+    """Print only the query, because KEDA would overwrite a change to its HPA."""
+    _print_block(sys.stderr, "Evidence", draft.metric.evidence)
+    _print_trial(sys.stderr, draft)
+    _print_block(sys.stderr, "Warning", draft.warnings)
+    trigger = f"{creator.origin} owns the HPA; give its trigger metricType {draft.metric.target_type} and this query:"
+    _print_block(sys.stderr, "Trigger", [trigger])
+    print_lines(*map(escape_controls, draft.metric.query.split("\n")))
+    return EXIT_OK
 
 
-def _confirm(question: str, args: argparse.Namespace) -> None:
-    if args.yes:
-        return
-    if sys.stdin.isatty():
-        sys.stderr.write(f"{question[0].upper()}{question[1:]}. Create it? [y/N] ")
-        sys.stderr.flush()
-        if sys.stdin.readline().strip().lower() in ("y", "yes"):
-            return
-    raise CommandError(f"not created: {question}; raise --min, lower --target, or confirm with --yes")
+def _print_block(stream: TextIO, label: str, texts: Iterable[str], *, is_wrapped: bool = True) -> None:
+    """Print texts below each other, with a label before the first line."""
+    indent = " " * _LABEL_WIDTH
+    lines: list[str] = []
+    for text in map(escape_controls, texts):
+        lines += wrap_line(text, get_width(), indent) if is_wrapped else [indent + text]
+    if lines:
+        lines[0] = f"{label}:".ljust(_LABEL_WIDTH) + lines[0].removeprefix(indent)
+    stream.writelines(f"{line}\n" for line in lines)
+    stream.flush()
 
 
-async def _create(cluster: "ClusterAccess", manifest: dict[str, Any], *, is_dry_run: bool) -> None:
-    from controller.kube.errors import ClientError, Conflict
-    from controller.kube.flowcontrol import RequestClass
-
-    options = {"field_manager": "kubectl-hpa"} | ({"dry_run": "All"} if is_dry_run else {})
-    namespace = manifest["metadata"]["namespace"]
-    body = msgspec.json.encode(manifest)
-    try:
-        await cluster.client.call(
-            lambda api: api.autoscaling_v2.create_namespaced_horizontal_pod_autoscaler(namespace, body, **options),
-            RequestClass.STATUS,
-        )
-    except (ClientError, Conflict) as error:
-        raise CommandError(f"not created: {error}") from error
-
-
-def _print_result(manifest: dict[str, Any], args: argparse.Namespace, *, is_possible: bool) -> None:
-    from controller.cli.output import print_object
-    from controller.tools.resolver.definition import dump_yaml
+def _print_manifest(draft: "Draft", args: argparse.Namespace) -> None:
+    from controller.tools.resolver.manifests import dump_yaml
 
     if args.output == "yaml":
-        print_lines(dump_yaml(manifest))
+        sys.stdout.write(dump_yaml(draft.manifest))
     elif args.output == "json":
-        print_object(manifest, "json")
-    elif is_possible:
-        suffix = {"none": "", "client": " (dry run)", "server": " (server dry run)"}[args.dry_run]
-        print_lines(f"horizontalpodautoscaler.autoscaling/{manifest['metadata']['name']} created{suffix}")
+        print_object(draft.manifest, "json")
+
+
+async def _confirm_scale_down(draft: "Draft", verb: str) -> None:
+    """Raise CommandError if the HPA will remove pods, unless the user agrees in a terminal."""
+    if draft.trial is None or draft.desired is None or draft.desired >= draft.trial.replicas:
+        return
+    name = draft.manifest["spec"]["scaleTargetRef"]["name"]
+    effect = f"will scale {name} down from {draft.trial.replicas} to {draft.desired}"
+    if sys.stdin.isatty():
+        sys.stderr.write(f"This HPA {effect}. Continue? [y/N] ")
+        sys.stderr.flush()
+        if (await _read_line()).strip().lower() in ("y", "yes"):
+            return
+    raise CommandError(f"not {verb}: this HPA {effect}; raise the minimum, lower --target, or confirm with --yes")
+
+
+async def _read_line() -> str:
+    """Read a line from the terminal. Ctrl-C cancels the task, so waiting must not block the event loop."""
+    import asyncio
+
+    loop = asyncio.get_running_loop()
+    has_input = asyncio.Event()
+    loop.add_reader(sys.stdin, has_input.set)
+    try:
+        await has_input.wait()
+    finally:
+        loop.remove_reader(sys.stdin)
+    return sys.stdin.readline()

@@ -41,6 +41,7 @@ class DoctorReport(msgspec.Struct, frozen=True):
         missing: The inputs that could not be read.
         healthy: The keys of the HPAs that were checked completely, without a finding.
         metrics: The custom and external metrics of the HPAs without a problem. Only the user knows what they should be.
+        prometheus: The URL of the Prometheus that supplied the evidence, or "".
         queries: Which series the Prometheus metrics of each HPA read, by key.
         notes: The assumptions behind the diagnosis.
     """
@@ -53,6 +54,7 @@ class DoctorReport(msgspec.Struct, frozen=True):
     kubernetes_version: str = msgspec.field(default="", name="kubernetesVersion")
     metrics: tuple[MetricReading, ...] = ()
     queries: dict[str, list[str]] = {}
+    prometheus: str = ""
     notes: tuple[str, ...] = ()
 
 
@@ -119,6 +121,7 @@ def build_report(snapshot: Snapshot, name: str = "") -> DoctorReport:
         hpas=len(hpas),
         findings=tuple(dict.fromkeys(ReportedFinding.from_finding(item) for item in findings if not item.is_unchecked)),
         missing=snapshot.skipped,
+        prometheus=snapshot.prometheus,
         unchecked=tuple(UncheckedLinks(links, reason, tuple(keys)) for (links, reason), keys in gaps.items()),
         healthy=tuple(key for key, verdict in verdicts.items() if verdict.has_passed),
         kubernetes_version=snapshot.kubernetes_version,
@@ -137,15 +140,7 @@ def format_report(report: DoctorReport, width: int, *, verbose: bool = False) ->
     for item, *repeats in [[item] for item in report.findings] if verbose else _group_repeats(report.findings):
         lines += _format_finding(item, repeats)
 
-    for metric in report.metrics if verbose else report.metrics[:_METRICS_SHOWN]:
-        lines.append(f"{metric.hpa}: {metric.metric} is {metric.current} (target {metric.target})")
-        lines += (f"    {format_promql(query)}" for query in metric.queries)
-    if not verbose and len(report.metrics) > _METRICS_SHOWN:
-        lines.append(f"… and {len(report.metrics) - _METRICS_SHOWN} more metrics; -v shows all")
-    lines += (f"{key}: {text}" for key, texts in report.queries.items() for text in texts)
-    if report.metrics or report.queries:
-        lines.append("")
-
+    lines += _format_metrics(report, verbose=verbose)
     lines += (f"not checked: {text}" for text in report.missing)
     explained: set[str] = set()
     for gap in report.unchecked:
@@ -166,6 +161,21 @@ def format_report(report: DoctorReport, width: int, *, verbose: bool = False) ->
     summary = f"{problems} {plural('problem', problems)}, {warnings} {plural('warning', warnings)}"
     summary += f"; {len(unchecked)} not checked completely" if unchecked else ""
     return wrap_block([*lines, f"{report.hpas} {plural('HPA', report.hpas)}: {summary}"], width)
+
+
+def _format_metrics(report: DoctorReport, *, verbose: bool) -> list[str]:
+    """Return the values of the custom and external metrics, and where their series were read."""
+    lines = []
+    for metric in report.metrics if verbose else report.metrics[:_METRICS_SHOWN]:
+        lines.append(f"{metric.hpa}: {metric.metric} is {metric.current} (target {metric.target})")
+        lines += (f"    {format_promql(query)}" for query in metric.queries)
+    if not verbose and len(report.metrics) > _METRICS_SHOWN:
+        lines.append(f"… and {len(report.metrics) - _METRICS_SHOWN} more metrics; -v shows all")
+    if verbose:
+        lines += (f"{key}: {text}" for key, texts in report.queries.items() for text in texts)
+    if report.prometheus:
+        lines.append(f"the series were read from Prometheus at {report.prometheus}")
+    return [*lines, ""] if lines else []
 
 
 def _group_repeats(findings: Sequence[ReportedFinding]) -> list[list[ReportedFinding]]:

@@ -100,10 +100,23 @@ class _VectorElement(msgspec.Struct, gc=False):
     histogram: Any = None
 
 
+class _Histogram(msgspec.Struct):
+    count: str
+
+
 class _MatrixElement(msgspec.Struct):
     values: list[tuple[float, str]] = []
     value: tuple[float, str] | None = None
     metric: dict[str, str] = {}
+    histograms: list[tuple[float, _Histogram]] = []
+
+
+class SampledSeries(msgspec.Struct, frozen=True):
+    """A series' labels without its name, and its finite samples. Those of a native histogram are its counts."""
+
+    labels: dict[str, str]
+    samples: list[tuple[float, float]]
+    is_histogram: bool
 
 
 class _Result(msgspec.Struct, rename="camel"):
@@ -183,25 +196,26 @@ def decode_labels(status: int, body: bytes) -> list[dict[str, str]]:
         return [item.metric for item in _VECTOR.decode(_RESULT.decode(_extract_data(status, body)).result)]
 
 
-def decode_samples(status: int, body: bytes) -> list[tuple[dict[str, str], list[tuple[float, float]]]]:
-    """Return each series' labels, without its name, and its finite samples. Raise PrometheusError on failure."""
+def decode_samples(status: int, body: bytes) -> list[SampledSeries]:
+    """Decode a scalar, a vector or a matrix. Raise PrometheusError on failure."""
     with _decoding("response"):
         result = _RESULT.decode(_extract_data(status, body))
         if result.result_type == "scalar":
             items = [_MatrixElement([_SCALAR.decode(result.result)])]
         else:
             items = msgspec.json.decode(result.result, type=list[_MatrixElement])
-        return [(_drop_name(item.metric), _list_finite_samples(item)) for item in items]
+        return list(map(_to_sampled_series, items))
 
 
-def _drop_name(labels: Mapping[str, str]) -> dict[str, str]:
-    return {label: value for label, value in labels.items() if label != "__name__"}
-
-
-def _list_finite_samples(item: _MatrixElement) -> list[tuple[float, float]]:
-    pairs = item.values if item.value is None else [*item.values, item.value]
-    samples = [(at_s, float(text)) for at_s, text in pairs]
-    return [(at_s, value) for at_s, value in samples if math.isfinite(value)]
+def _to_sampled_series(item: _MatrixElement) -> SampledSeries:
+    counts = [(at_s, histogram.count) for at_s, histogram in item.histograms]
+    floats = item.values if item.value is None else [item.value]
+    samples = [(at_s, float(text)) for at_s, text in counts or floats]
+    return SampledSeries(
+        {label: value for label, value in item.metric.items() if label != "__name__"},
+        [(at_s, value) for at_s, value in samples if math.isfinite(value)],
+        is_histogram=bool(item.histograms),
+    )
 
 
 def decode_types(status: int, body: bytes) -> set[str]:

@@ -20,6 +20,7 @@ from controller.metrics.http import SecretError, build_paced_reader, build_sessi
 from controller.metrics.options import ServerSettings
 from controller.metrics.prometheus.responses import (
     PrometheusError,
+    SampledSeries,
     Vector,
     decode_has_series,
     decode_labels,
@@ -142,7 +143,7 @@ class PrometheusServer:
             permit = self._listings.permit(query)
             return decode_labels(*await self._request("query", {"query": query.text}, _DECODED_ON_LOOP_MAX, permit))
 
-    async def query_samples(self, promql: str) -> list[tuple[dict[str, str], list[tuple[float, float]]]]:
+    async def query_samples(self, promql: str) -> list[SampledSeries]:
         """Run a user's own query, and return the result of `decode_samples`. Raise PrometheusError on failure."""
         permit = self._listings.permit(promql)
         return decode_samples(*await self._request("query", {"query": promql}, QUERY_BYTES_MAX, permit))

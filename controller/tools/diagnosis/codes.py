@@ -102,8 +102,8 @@ class Code(StrEnum):
     PROMETHEUS_NO_DATA = "prometheus-no-data", Fix.TESTED, "metric"
     PROMETHEUS_INVALID_QUERY = "prometheus-invalid-query", Fix.DECISION, "metric"
     PROMETHEUS_UNAVAILABLE = "prometheus-unavailable", Fix.DECISION, "metric"
+    PROMETHEUS_TARGET_DOWN = "prometheus-target-down", Fix.DECISION, "metric"
     PROMETHEUS_NAN = "prometheus-nan", Fix.DECISION, "metric"
-    PROMETHEUS_PODS_MISSING = "prometheus-pods-missing", Fix.TESTED, "metric"
     DATA_INCOMPLETE = "data-incomplete", Fix.DECISION, "metric"
     SCALING_INACTIVE = "scaling-inactive", Fix.DECISION, "metric"
     METRIC_FAILING = "metric-failing", Fix.DECISION, "metric"
@@ -113,18 +113,12 @@ class Code(StrEnum):
     CPU_HUGE = "cpu-huge", Fix.DECISION, "value"
     UTILIZATION_UNREACHABLE = "utilization-unreachable", Fix.DECISION, "value"
     VPA_CONFLICT = "vpa-conflict", Fix.DECISION, "value", Trait.INFLATES | Trait.OWN_REDIRECT
-    PROMETHEUS_SELECTOR_IGNORED = "prometheus-selector-ignored", Fix.DECISION, "value", Trait.INFLATES
-    PROMETHEUS_FALLBACK_ONLY = "prometheus-fallback-only", Fix.DECISION, "value"
     PROMETHEUS_NOT_EXAMINED = "prometheus-not-examined", Fix.DECISION, "value", Trait.NOT_CHECKED
-    PROMETHEUS_NAME_COLLISION = "prometheus-name-collision", Fix.DECISION, "value"
-    PROMETHEUS_FOREIGN_SERIES = "prometheus-foreign-series", Fix.DECISION, "value", Trait.INFLATES
-    PROMETHEUS_RATE_OF_GAUGE = "prometheus-rate-of-gauge", Fix.DECISION, "value"
-    PROMETHEUS_TARGET_TYPE = "prometheus-target-type", Fix.TESTED, "value", Trait.INFLATES
-    PROMETHEUS_SLOW_WINDOW = "prometheus-slow-window", Fix.DECISION, "value"
+    PROMETHEUS_WRONG_VALUE = "prometheus-wrong-value", Fix.TESTED, "value", Trait.INFLATES
+    PROMETHEUS_UNGUARDED = "prometheus-unguarded", Fix.DECISION, "value"
     PROMETHEUS_DOUBTFUL = "prometheus-doubtful", Fix.DECISION, "value"
     NEGATIVE_METRIC = "negative-metric", Fix.DECISION, "value", Trait.INFLATES
-    METRIC_COUNTED_TWICE = "metric-counted-twice", Fix.TESTED, "value", Trait.INFLATES
-    PROMETHEUS_RAW_COUNTER = "prometheus-raw-counter", Fix.TESTED, "value", Trait.INFLATES
+    METRIC_COUNTED_TWICE = "metric-counted-twice", Fix.DECISION, "value", Trait.INFLATES
     METRIC_ONLY_GROWING = "metric-only-growing", Fix.DECISION, "value"
     METRIC_CONSTANT = "metric-constant", Fix.DECISION, "value"
 

@@ -22,6 +22,7 @@ from controller.tools.diagnosis.snapshot import DecidedSync, Review
 from controller.tools.diagnosis.spec import ANNOTATIONS_PATH
 from controller.tools.formatting import describe_source, format_replicas, metric_name, resource_name
 from controller.tools.guards import find_guards
+from controller.tools.query_shape import QueryShape
 from controller.util.timestamps import NANOSECONDS
 
 _FIRST_SAMPLE_NS: Final = 300 * NANOSECONDS
@@ -29,14 +30,11 @@ _FIRST_SAMPLE_NS: Final = 300 * NANOSECONDS
 _CHECK_CONNECTION: Final = (
     "check that Prometheus is healthy, and check --prometheus-url, the credentials and network policies"
 )
-_NO_VALUE: Final = {
-    Code.PROMETHEUS_NO_RULE,
-    Code.PROMETHEUS_NO_DATA,
-    Code.PROMETHEUS_PODS_MISSING,
-    Code.PROMETHEUS_FALLBACK_ONLY,
-    Code.METRIC_FAILING,
-    Code.API_MISSING,
-}
+_NO_VALUE: Final = {Code.PROMETHEUS_NO_RULE, Code.PROMETHEUS_NO_DATA, Code.METRIC_FAILING}
+_GENERAL_FAILURES: Final = {Code.PROMETHEUS_NO_DATA, Code.METRIC_FAILING, Code.DATA_INCOMPLETE}
+"""The findings that only state that a metric has no value. A review that found the cause replaces them."""
+
+DERIVE: Final = "derive a replacement and see its effect; without --dry-run, the command changes the HPA"
 _NO_PROBE: Final = QueryProbe()
 
 
@@ -55,12 +53,16 @@ def check_query_annotation(hpa: Autoscaler, manifest: Mapping[str, Any]) -> Iter
         for metric in hpa.spec.metrics
         if isinstance(metric, PodsMetric | ObjectMetric | ExternalMetric)
     }
+    unguarded = selectors.keys() - find_guards(hpa.spec.metrics).values()
     for name, query in queries.by_metric.items():
         failure = f"metric {name} will fail"
         try:
             restrict_to_namespace(query, hpa.namespace or "default")
         except PromqlError as error:
             yield Finding(Code.QUERY_REFUSED, f"{failure}: {error}", "correct its query", "advice", path)
+        else:
+            if name in unguarded and QueryShape(query).has_unchecked_zero:
+                yield replace(report_unguarded(name), path=path)
         if name not in selectors:
             text = f"spec.metrics has no Pods, Object or External metric named {name}"
             yield Finding(Code.QUERY_UNUSED, text, "correct the name, or remove its query", "advice", path)
@@ -108,9 +110,7 @@ def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
         if trace.colliding:
             used, *others = trace.colliding
             text = f"{query} reads the series {used}, but {' and '.join(others)} would have the same metric name"
-            yield Finding(
-                Code.PROMETHEUS_NAME_COLLISION, text, "give each series its own metric name in a rule", "advice"
-            )
+            yield Finding(Code.PROMETHEUS_DOUBTFUL, text, "give each series its own metric name in a rule", "advice")
         if probe.error:
             text = f"the series behind {query} were not examined: {probe.error}"
             yield Finding(Code.PROMETHEUS_NOT_EXAMINED, text, "try again, or test the query in Prometheus", "advice")
@@ -123,14 +123,24 @@ def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
             yield from _check_missing_pods(query, trace, inputs, reading)
             if probe.unmatched:
                 text = f"{query} returns its fallback value{_describe_empty(metric, probe)}"
-                remedy = "this is expected while the workload is idle; otherwise, correct the query or the exporter"
-                yield Finding(Code.PROMETHEUS_FALLBACK_ONLY, text, remedy, "advice")
+                text += "; this is expected while the workload is idle"
+                yield Finding(Code.PROMETHEUS_DOUBTFUL, text, "", "advice", needs_review=True)
 
 
 def report_ignored_selector(query: str, matchers: str, remedy: str = "") -> Finding:
     """Report that the query with this description lacks the matchers of the metric's selector."""
     text = f"{query} does not use the metric's selector ({matchers}), so other series can count too"
-    return Finding(Code.PROMETHEUS_SELECTOR_IGNORED, text, remedy)
+    return Finding(Code.PROMETHEUS_WRONG_VALUE, text, remedy)
+
+
+def report_unguarded(name: str) -> Finding:
+    """Report a query that reads 0 while monitoring fails, as those that version 0.4 derived do."""
+    text = (
+        f"the query for {name} reads absent series as 0 and has no guard, "
+        "so a gap in monitoring can scale the workload down to its minimum"
+    )
+    remedy = "derive the metric again with the flag --replace-metric of `create`, or remove the part after `or`"
+    return Finding(Code.PROMETHEUS_UNGUARDED, text, remedy, "advice")
 
 
 def _check_failure(query: str, trace: QueryTrace, reading: Reading) -> Iterator[Finding]:
@@ -225,7 +235,7 @@ def _check_missing_pods(query: str, trace: QueryTrace, inputs: SyncInputs, readi
     )
     if missing:
         yield Finding(
-            Code.PROMETHEUS_PODS_MISSING,
+            Code.PROMETHEUS_NO_DATA,
             f"{query} returned no series for {missing} of {len(pods)} pods, although they are ready",
             "",
             "advice" if reading.samples else "problem",
@@ -240,27 +250,29 @@ def _propose(inputs: SyncInputs, index: int) -> int | None:
 
 
 def apply_reviews(findings: Sequence[Finding], reviews: Mapping[str, Review]) -> list[Finding]:
-    """Add the resolver's findings to those of the syncs. It knows more about a fault that both report."""
-    result = []
-    for item in findings:
-        skipped = reviews[item.about].skipped if item.about in reviews else ""
-        text = f"{item.text}; {skipped}" if skipped else item.text
-        result.append(replace(item, text=text, needs_review=False) if item.needs_review else item)
+    """Add the findings of the reviews to those of the syncs. A review knows more about a fault that both report."""
+    result = [replace(item, needs_review=False) for item in findings if item.about not in reviews]
     for key, review in reviews.items():
-        codes = {item.code for item in review.findings}
-        result = [item for item in result if item.about != key or item.code not in codes]
+        own = [item for item in findings if item.about == key and not _is_replaced(item, review)]
+        result += (_complete(item, review) for item in own)
         result += (replace(item, about=key, link=item.code.link) for item in review.findings)
-        failures = [index for index, item in enumerate(result) if item.about == key and item.code in _NO_VALUE - codes]
-        for name, repair in review.repairs.items():
-            finding = replace(repair, about=key, link="metric", text=f"{name} does not measure the load: {repair.text}")
-            if failures:  # The sync's evidence says why the present query fails.
-                index = failures.pop(0)
-                failure = result[index]
-                remedy = repair.remedy or failure.remedy
-                snippet = repair.snippet or failure.snippet
-                result[index] = replace(
-                    failure, text=f"{failure.text}; {repair.text}", remedy=remedy, snippet=snippet, severity="problem"
-                )
-            elif repair.remedy:
-                result.append(finding)
     return result
+
+
+def _is_replaced(finding: Finding, review: Review) -> bool:
+    if finding.code is Code.PROMETHEUS_DOUBTFUL:  # The review tells an idle workload from a fault.
+        return finding.needs_review and not review.skipped
+    has_cause = any(item.code.link == "metric" and item.severity == "problem" for item in review.findings)
+    if has_cause and finding.code in _GENERAL_FAILURES:
+        return True
+    return any(item.code is finding.code for item in review.findings)
+
+
+def _complete(finding: Finding, review: Review) -> Finding:
+    """Give a sync's finding the command of the review, if it is clear which metric both mean."""
+    is_open = finding.needs_review or (finding.code in _NO_VALUE and not finding.snippet)
+    finding = replace(finding, needs_review=False)
+    has_printed_command = any(item.snippet for item in review.findings)
+    if is_open and len(review.commands) == 1 and not has_printed_command:
+        return replace(finding, remedy=DERIVE, snippet=tuple(review.commands))
+    return finding

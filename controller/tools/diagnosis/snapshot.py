@@ -235,13 +235,13 @@ class Review(msgspec.Struct):
     """The resolver's results for the Prometheus metrics of an HPA.
 
     Attributes:
-        repairs: For each metric without a value, what its series show, with any fix.
+        commands: For each metric that can be derived again, the command that does so.
         queries: What each metric reads.
         skipped: The reason that the metrics were not reviewed, or "".
     """
 
     findings: list[Finding] = []
-    repairs: dict[str, Finding] = {}
+    commands: list[Command] = []
     queries: list[str] = []
     skipped: str = ""
 
@@ -261,6 +261,7 @@ class Snapshot(msgspec.Struct, frozen=True):
         syncs: The last sync of each HPA, by key.
         reported: The findings that the controller made from its recent syncs, by key.
         reviews: The reviews of Prometheus metrics, by key.
+        prometheus: The URL of the Prometheus that the reviews asked, or "".
         has_shadow_flag, serves_metrics_apis: As in `TopResponse`.
         skipped: One message for each input that could not be read.
         notes: The assumptions behind the diagnosis.
@@ -285,6 +286,7 @@ class Snapshot(msgspec.Struct, frozen=True):
     syncs: Mapping[str, DecidedSync] = {}
     reported: Mapping[str, Sequence[Finding]] = {}
     reviews: Mapping[str, Review] = {}
+    prometheus: str = ""
     now_ns: int | None = None
     has_shadow_flag: bool = False
     serves_metrics_apis: bool = False

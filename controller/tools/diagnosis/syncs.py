@@ -395,7 +395,8 @@ def _check_duplicates(sync: DecidedSync, index: int) -> Iterator[Finding]:
         text = f'{source} adds each pod\'s total (container "", which is not in the pod) to its containers'
         text += ", so it counts the usage twice"
     remedy = f"add {matcher} to the query" if label == "container" and resource_name(metric) else ""
-    yield Finding(Code.METRIC_COUNTED_TWICE, text, remedy, needs_review=not remedy)
+    code = Code.METRIC_COUNTED_TWICE if resource_name(metric) else Code.PROMETHEUS_WRONG_VALUE
+    yield Finding(code, text, remedy, needs_review=not remedy)
 
 
 def _check_counter(
@@ -418,7 +419,7 @@ def _check_counter(
     series = probe.series or name
     if reading.queries:
         text = f"the query for {name} in {describe_source(trace)} reads {series} without rate(), and {evidence}"
-        yield Finding(Code.PROMETHEUS_RAW_COUNTER, text, "", is_inferred=not is_declared, needs_review=True)
+        yield Finding(Code.PROMETHEUS_WRONG_VALUE, text, "", is_inferred=not is_declared, needs_review=True)
     else:  # The source's query is unknown, and a backlog that the pods cannot keep up with looks the same.
         advice = (
             "if it is a counter, scale on its rate; if it is a backlog that the pods cannot drain, raise maxReplicas"

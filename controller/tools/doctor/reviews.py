@@ -1,105 +1,204 @@
 """Add the reviews of Prometheus metrics to the snapshot of `doctor`."""
 
 import asyncio
+import re
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
+from yarl import URL
 
 from controller.api.annotations import get_queries
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.kube.errors import ApiError
 from controller.metrics.options import ServerSettings
 from controller.metrics.prometheus.responses import PrometheusError
-from controller.metrics.prometheus.rules import RulesError
+from controller.metrics.prometheus.rules import RulesError, parse_rules
 from controller.tools.client.options import ControllerLocation
 from controller.tools.client.prometheus import ClusterAccess, read_installation
 from controller.tools.diagnosis.ecosystem import KEDA
 from controller.tools.diagnosis.reports import get_field
 from controller.tools.diagnosis.snapshot import Review, Snapshot
-from controller.tools.doctor.review import Context, NamedMetric, review_hpa
+from controller.tools.doctor.queries import ReviewInputs, review_hpa
 from controller.tools.errors import CommandError
+from controller.tools.resolver.manifests import NamedMetric
 from controller.tools.resolver.workload import open_resolver, read_workload
 
 REVIEWED_MAX: Final = 50
 _CONCURRENCY: Final = 4
 _TIMEOUT_S: Final = 60.0
+_HPA_TIMEOUT_S: Final = 20.0
+_TRIGGER_METRIC: Final = re.compile(r"s(\d+)-prometheus.*")
+_CLUSTER_SUFFIX: Final = re.compile(r"\.svc(\.[-a-z0-9.]*)?$")
+_ROUTING_FIELDS: Final = ("namespace", "cortexOrgID", "customHeaders", "queryParameters")
+"""The fields of a trigger that can select other data on the same server."""
+
+
+class Trigger(NamedTuple):
+    """A Prometheus trigger of a ScaledObject. Its other fields can be credentials, and are not kept."""
+
+    query: str
+    address: str
+    is_routed: bool = False
+
+
+class _Triggers(NamedTuple):
+    """The Prometheus triggers of an HPA by metric name, or the reason that they could not be read."""
+
+    by_metric: Mapping[str, Trigger] = {}
+    problem: str = ""
 
 
 async def add_reviews(
     snapshot: Snapshot, cluster: ClusterAccess, location: ControllerLocation, server: ServerSettings | None, name: str
 ) -> Snapshot:
     """Review the HPAs whose metrics may come from Prometheus, or only the one called `name`. Failures become notes."""
-    hpas = [
-        hpa
-        for hpa in snapshot.hpas
-        if name in ("", hpa.name) and any(isinstance(item, NamedMetric) for item in hpa.spec.metrics)
-    ]
+    hpas = [hpa for hpa in snapshot.hpas if name in ("", hpa.name) and _list_metric_names(hpa)]
     if not hpas:
         return snapshot
     cluster = await read_installation(location, cluster.connection, cluster.client)
     sources = cluster.sources
-    rows = snapshot.rows or {}
     rules = (sources.rules if sources else "") or await _read_adapter_rules(cluster, snapshot)
     triggers = {hpa.key: await _read_triggers(cluster, hpa) for hpa in hpas}
-    if not (server or rules or (sources and sources.prometheus_url)):
-        hpas = [hpa for hpa in hpas if any(triggers[hpa.key]) or get_queries(hpa.metadata).by_metric]
-    hpas.sort(key=lambda hpa: not (hpa.key in rows and rows[hpa.key].error))
-    reviews: dict[str, Review] = {}
-    problems = [f"the limit is {REVIEWED_MAX} per run"] * (len(hpas) > REVIEWED_MAX)
-    limit = asyncio.Semaphore(_CONCURRENCY)
 
-    async def review(context: Context, hpa: HorizontalPodAutoscaler) -> None:
-        try:
-            async with limit:
-                workload = await read_workload(cluster, hpa.namespace, hpa.spec.target)
-                reviews[hpa.key] = await review_hpa(context, hpa, workload, triggers[hpa.key])
-        except CommandError:
-            reviews[hpa.key] = Review()  # Other rules report a target that cannot be scaled.
-        except (PrometheusError, RulesError, ApiError) as error:
-            problems.append(str(error))
+    # Without a sign of Prometheus, the metrics come from another kind of source.
+    may_use_prometheus = server or rules or cluster.is_forbidden or (sources and sources.prometheus_url)
+    if not may_use_prometheus:
+        hpas = [hpa for hpa in hpas if triggers[hpa.key] != _Triggers() or get_queries(hpa.metadata).by_metric]
+    failing = {key for key, row in (snapshot.rows or {}).items() if row.error}
+    hpas.sort(key=lambda hpa: hpa.key not in failing)
 
-    is_other_active = any(row.not_written in ("shadow", "foreign-writer") for row in rows.values())
+    run = _ReviewRun(cluster, triggers)
+    problem = f"the limit is {REVIEWED_MAX} HPAs per run; check one namespace or HPA"
     try:
-        if hpas:
-            async with (
-                asyncio.timeout(_TIMEOUT_S),
-                open_resolver(cluster, server, lambda _: None, has_annotations=False) as resolver,
-            ):
-                context = Context(resolver, rules, sources, snapshot.hpas, is_other_active)
-                await asyncio.gather(*(review(context, hpa) for hpa in hpas[:REVIEWED_MAX]))
-    except (CommandError, ApiError, TimeoutError) as error:
-        problems.append(str(error) or f"no result within {_TIMEOUT_S:g}s")
-    skipped = [hpa.key for hpa in hpas if hpa.key not in reviews]
-    for key in skipped:
-        queries = [f"KEDA's query is {' '.join(query.split())}" for query in triggers[key] if query]
-        reviews[key] = Review(queries=queries, skipped=f"its series were not examined: {problems[0]}")
-    return replace(snapshot, reviews=reviews)
+        async with asyncio.timeout(_TIMEOUT_S):
+            await run.review_all(hpas[:REVIEWED_MAX], server, rules)
+    except (CommandError, ApiError, RulesError, TimeoutError) as error:
+        problem = str(error) or f"no result within {_TIMEOUT_S:g}s"
+    for hpa in hpas:
+        run.reviews.setdefault(hpa.key, run.skip(hpa, problem))
+    return replace(snapshot, reviews=run.reviews, prometheus=run.prometheus)
 
 
-async def _read_triggers(cluster: ClusterAccess, hpa: HorizontalPodAutoscaler) -> list[str]:
-    """Return the Prometheus query of each trigger of an HPA's ScaledObject, or "". Other fields can be credentials."""
-    labels = get_field(msgspec.json.decode(hpa.metadata), "labels", dict)
-    if name := labels.get(KEDA.source_keys[0]):
-        with suppress(ApiError):
-            found = await cluster.get("apis", "keda.sh", "v1alpha1", "namespaces", hpa.namespace, "scaledobjects", name)
-            triggers = get_field(found, "spec.triggers", list)
-            return [
-                get_field(item, "metadata.query", str) * (get_field(item, "type", str) == "prometheus")
-                for item in triggers
-            ]
-    return []
+def _list_metric_names(hpa: HorizontalPodAutoscaler) -> list[str]:
+    return [metric.metric.name for metric in hpa.spec.metrics if isinstance(metric, NamedMetric)]
+
+
+class _ReviewRun:
+    """The reviews of one run. A failure for one HPA affects only that HPA.
+
+    Attributes:
+        reviews: The finished reviews, by key.
+        prometheus: The URL of the Prometheus that was asked, or "".
+    """
+
+    def __init__(self, cluster: ClusterAccess, triggers: Mapping[str, _Triggers]) -> None:
+        self._cluster = cluster
+        self._triggers = triggers
+        self._limit = asyncio.Semaphore(_CONCURRENCY)
+        self.reviews: dict[str, Review] = {}
+        self.prometheus = ""
+
+    async def review_all(
+        self, hpas: Sequence[HorizontalPodAutoscaler], server: ServerSettings | None, rules: str
+    ) -> None:
+        """Review HPAs. Raise CommandError if Prometheus cannot be reached, or RulesError."""
+        if not hpas:
+            return
+        cluster = self._cluster
+        async with open_resolver(cluster, server, lambda _: None) as resolver:
+            self.prometheus = resolver.url
+            parsed = parse_rules(rules, "the rules") if rules else None
+            inputs = ReviewInputs(resolver, cluster.client, parsed, cluster.sources.queries if cluster.sources else {})
+            await asyncio.gather(*(self._review(inputs, hpa) for hpa in hpas))
+
+    def skip(self, hpa: HorizontalPodAutoscaler, reason: str) -> Review:
+        """Return the review of an HPA that was not examined."""
+        triggers = self._triggers[hpa.key].by_metric.items()
+        queries = [f"{name} is KEDA's query {' '.join(trigger.query.split())}" for name, trigger in triggers]
+        return Review(queries=queries, skipped=f"its series were not examined: {reason}")
+
+    async def _review(self, inputs: ReviewInputs, hpa: HorizontalPodAutoscaler) -> None:
+        try:
+            async with self._limit, asyncio.timeout(_HPA_TIMEOUT_S):
+                review = await self._examine(inputs, hpa)
+        except CommandError:
+            review = Review()  # Other rules report a target that cannot be scaled.
+        except TimeoutError:
+            review = self.skip(hpa, f"no result within {_HPA_TIMEOUT_S:g}s")
+        except (PrometheusError, ApiError) as error:
+            review = self.skip(hpa, str(error))
+        except Exception as error:  # noqa: BLE001  # One tenant's HPA must not end the report about all others.
+            review = self.skip(hpa, f"internal error: {error!r}")
+        self.reviews[hpa.key] = review
+
+    async def _examine(self, inputs: ReviewInputs, hpa: HorizontalPodAutoscaler) -> Review:
+        triggers = self._triggers[hpa.key]
+        if triggers.problem:
+            return self.skip(hpa, triggers.problem)
+        # A tenant chooses a trigger's address, so the command never connects to it.
+        for trigger in triggers.by_metric.values():
+            address = normalize_address(trigger.address)
+            if not address or address != normalize_address(self.prometheus):
+                return self.skip(hpa, f"its trigger asks {address or 'an unknown server'}, not the Prometheus in use")
+            if trigger.is_routed:
+                return self.skip(hpa, "its trigger sends headers or parameters that may select other data")
+        workload = await read_workload(self._cluster, hpa.namespace, hpa.spec.target)
+        queries = {name: trigger.query for name, trigger in triggers.by_metric.items()}
+        return await review_hpa(inputs, hpa, workload, queries)
+
+
+def normalize_address(address: str) -> str:
+    """Return a URL as `HOST:PORT/PATH`, without credentials or the suffix of a Service. An invalid URL gives ""."""
+    try:
+        url = URL(address.strip())
+        port = url.port
+    except ValueError:
+        return ""
+    if not url.host:
+        return ""
+    host = _CLUSTER_SUFFIX.sub("", url.host)
+    return f"{'127.0.0.1' if host == 'localhost' else host}:{port}{url.path.rstrip('/')}"
+
+
+async def _read_triggers(cluster: ClusterAccess, hpa: HorizontalPodAutoscaler) -> _Triggers:
+    name = get_field(msgspec.json.decode(hpa.metadata), "labels", dict).get(KEDA.source_keys[0])
+    if not name:
+        return _Triggers()
+    try:
+        found = await cluster.get("apis", "keda.sh", "v1alpha1", "namespaces", hpa.namespace, "scaledobjects", name)
+    except ApiError as error:
+        may_have_query = any(map(_TRIGGER_METRIC.fullmatch, _list_metric_names(hpa)))
+        return _Triggers(problem=f"cannot read its ScaledObject: {error}" if may_have_query else "")
+
+    by_index = {
+        str(index): Trigger(
+            get_field(item, "metadata.query", str),
+            get_field(item, "metadata.serverAddress", str),
+            any(get_field(item, f"metadata.{field}", str) for field in _ROUTING_FIELDS),
+        )
+        for index, item in enumerate(get_field(found, "spec.triggers", list))
+        if get_field(item, "type", str) == "prometheus"
+    }
+    matches = filter(None, map(_TRIGGER_METRIC.fullmatch, _list_metric_names(hpa)))
+    by_metric = {match[0]: by_index[match[1]] for match in matches if match[1] in by_index}
+    if by_index and not by_metric:
+        return _Triggers(problem="its ScaledObject combines the triggers with a formula")
+    return _Triggers(by_metric)
 
 
 async def _read_adapter_rules(cluster: ClusterAccess, snapshot: Snapshot) -> str:
     """Return the configuration of a prometheus-adapter that its chart or kube-prometheus installed, or ""."""
-    for version, provider in snapshot.apis.providers.items() if snapshot.apis else ():
-        for name in (provider.name, "adapter-config") if not version.startswith("metrics.") else ():
+    providers = snapshot.apis.providers if snapshot.apis else {}
+    for version, provider in providers.items():
+        if version.startswith("metrics."):
+            continue
+        for name in (provider.name, "adapter-config"):
             with suppress(ApiError):
-                data = get_field(
-                    await cluster.get("api", "v1", "namespaces", provider.namespace, "configmaps", name), "data", dict
-                )
-                if "seriesQuery" in (text := data.get("config.yaml", "")):
-                    return str(text)
+                found = await cluster.get("api", "v1", "namespaces", provider.namespace, "configmaps", name)
+                text = str(get_field(found, "data", dict).get("config.yaml", ""))
+                if "seriesQuery" in text:
+                    return text
     return ""

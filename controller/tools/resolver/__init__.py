@@ -1,6 +1,7 @@
 """Derive an HPA's metric from the series in Prometheus, and check written queries in the same way.
 
-`ownership`, `samples` and `combination` are pure: they infer whose series these are, their type, and how they add up.
-`definition` renders the result, and `shape` reads a written query. `resolver` sends the requests and runs the result,
-and `review` applies it to existing HPAs. `probe` is the only part that runs in the controller.
+The inference is pure. `ownership` finds whose series these are, `samples` their type, `combination` how they add up,
+and `scraping` which series show that they are complete. `rendering` turns the resulting plan into PromQL, and
+`definition` decides where the query lives. `resolver` reads the evidence, `trial` runs the result through the
+controller's own code, and `create` builds the HPA.
 """

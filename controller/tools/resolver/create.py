@@ -1,99 +1,351 @@
-"""Prepare the HPA of `kubectl hpa create`: its metric's name, and what the installation still needs."""
+"""The decisions of `kubectl hpa create`: which metric to use, whether it is plausible, and which HPA to write."""
 
-import re
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from itertools import count
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
 
-import yaml
+import msgspec
 from msgspec.structs import replace
 
+from controller.api import quantity
 from controller.api.annotations import get_queries
+from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.spec import ExternalMetric, ObjectMetric, PodsMetric
-from controller.metrics.prometheus.rules import RulesError, parse_rules
-from controller.tools.client.client import connect_controller
-from controller.tools.client.options import ControllerLocation
+from controller.api.spec import get_effective_target
+from controller.kube.errors import ClientError, Conflict
+from controller.kube.flowcontrol import RequestClass
+from controller.kube.list_watch import Collection, list_objects
+from controller.metrics.options import SourceSettings
+from controller.metrics.prometheus.promql.literals import PromqlError
+from controller.metrics.prometheus.promql.selectors import NAME, parse_series_selector
 from controller.tools.client.prometheus import ClusterAccess
-from controller.tools.client.request import get_json
-from controller.tools.errors import ResponseError, UnreachableError
-from controller.tools.introspection.routes.sources import Sources
-from controller.tools.resolver.definition import Definition, build_metric_name, dump_yaml
-from controller.tools.summary import PATH as TOP_PATH
-from controller.tools.summary import TopResponse
+from controller.tools.diagnosis.ecosystem import KEDA, Origin, find_origin
+from controller.tools.errors import CommandError, UsageError
+from controller.tools.formatting import format_amount, format_replicas
+from controller.tools.query_shape import MetricSelector
+from controller.tools.resolver import manifests
+from controller.tools.resolver.absence import explain_absence
+from controller.tools.resolver.definition import DerivedMetric, render_single_value
+from controller.tools.resolver.manifests import Manifest, NamedMetric
+from controller.tools.resolver.model import Overrides, ScaleTarget, UnresolvedError, choose_query
+from controller.tools.resolver.rendering import COMPLETE_SCRAPES
+from controller.tools.resolver.resolver import NoSeriesError, Resolver
+from controller.tools.resolver.trial import NoValueError, TrialResult, TrialRunner
+from controller.tools.resolver.written import define_query, force_query
+
+_PROBE_SHARE_MAX: Final = 0.1
+"""The share of the target above which probes change the replica count noticeably."""
 
 
-def choose_name(
-    definition: Definition, owner: str, hpas: Sequence[HorizontalPodAutoscaler], sources: Sources | None
-) -> Definition:
-    """Rename a metric if another HPA of the namespace, or an installed rule, gives its name another meaning.
+class CreateRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """The flags of `create`. Exactly one of `selector` and `query` is set.
 
-    A request to a metrics API does not name its HPA, so only equal queries may share a name.
+    Attributes:
+        name: The name of the HPA, or "" for the workload's name or its existing HPA.
+        target: The target value, or "" to keep that of the replaced metric.
+        limits: The minimum and maximum replicas of a new HPA.
+        others: The further entries of `spec.metrics` for a new HPA.
+        replaced: The name of the metric to replace in the existing HPA, or "" to create an HPA.
     """
-    used = [
-        (metric.metric.name, get_queries(hpa.metadata).by_metric.get(metric.metric.name))
-        for hpa in hpas
-        for metric in hpa.spec.metrics
-        if isinstance(metric, PodsMetric | ObjectMetric | ExternalMetric)
-    ]
-    used += (item for hpa in hpas for item in get_queries(hpa.metadata).by_metric.items())
-    taken = {name for name, query in used if query != (None if definition.rule else definition.query)}
-    taken |= {name for name, query in _list_rules(sources).items() if query != definition.query}
-    name = build_metric_name(definition.name, is_rate=False, prefix=[] if definition.rule else [owner])
-    names = (definition.name if number == 0 else name if number == 1 else f"{name}_{number}" for number in count())
-    return replace(definition, name=next(name for name in names if name not in taken))
+
+    selector: str = ""
+    query: str = ""
+    name: str = ""
+    target: str = ""
+    limits: tuple[int, int] = (1, 1)
+    others: tuple[Mapping[str, Any], ...] = ()
+    replaced: str = ""
+    overrides: Overrides = Overrides()
+    is_dry_run: bool = False
 
 
-def _list_rules(sources: Sources | None) -> Mapping[str, str]:
-    """Return the queries of the installed rules by their `name.as`."""
-    with suppress(RulesError):
-        rules = parse_rules(sources.rules if sources else "", "the installed rules")
-        return {rule.name_as: rule.template.text.strip() for rule in (*rules.custom, *rules.external)}
-    return {}
+class Draft(msgspec.Struct, frozen=True):
+    """An HPA that is ready to be written. `trial` is None if its query was not run."""
+
+    manifest: Manifest
+    metric: DerivedMetric
+    target: str
+    trial: TrialResult | None
+    warnings: tuple[str, ...]
+
+    @property
+    def desired(self) -> int | None:
+        """The replicas that the HPA will ask for, or None without a trial."""
+        if self.trial is None:
+            return None
+        spec = self.manifest["spec"]
+        return int(min(max(self.trial.proposed, spec.get("minReplicas", 1)), spec["maxReplicas"]))
 
 
-def is_rule_installed(definition: Definition, sources: Sources | None) -> bool:
-    """Return whether the running controller has the definition's rule."""
-    return _list_rules(sources).get(definition.name) == definition.query.strip()
+class Creator:
+    """Builds and writes the HPA of one workload.
+
+    Attributes:
+        existing: The HPA that scales the workload now, or None.
+    """
+
+    def __init__(
+        self,
+        cluster: ClusterAccess,
+        workload: ScaleTarget,
+        hpas: Sequence[HorizontalPodAutoscaler],
+        request: CreateRequest,
+    ) -> None:
+        """Raise CommandError if the request conflicts with `hpas`, which are those of the workload's namespace."""
+        self._cluster = cluster
+        self._workload = workload
+        self._request = request
+        self.existing = _find_existing(workload, hpas, request)
+        self._other_hpas = [hpa for hpa in hpas if hpa is not self.existing]
+        self._replaced: list[int] = []
+        if self.existing is not None and request.replaced:
+            self._replaced = manifests.find_replaced(self.existing, request.replaced)
+
+    @classmethod
+    async def open(cls, cluster: ClusterAccess, workload: ScaleTarget, request: CreateRequest) -> "Creator":
+        """List the HPAs of the workload's namespace, and build a creator."""
+        bodies = list_objects(cluster.client, Collection("horizontalpodautoscalers", workload.namespace))
+        return cls(cluster, workload, [decode_watched_autoscaler(body)[0] async for body in bodies], request)
+
+    @property
+    def origin(self) -> Origin | None:
+        """The tool that generates the HPA whose metric is replaced, or None."""
+        if self.existing is None or not self._replaced:
+            return None
+        return find_origin(msgspec.json.decode(self.existing.metadata))
+
+    @property
+    def is_for_keda(self) -> bool:
+        """Whether KEDA owns the HPA, so that the query belongs in its ScaledObject."""
+        return self.origin is not None and self.origin.tool is KEDA
+
+    async def derive(self, resolver: Resolver) -> Draft:
+        """Derive or check the metric, and run it. Raise UnresolvedError if it would not scale correctly."""
+        request = self._request
+        if self.is_for_keda:  # Without a guard, a zero would be unsafe.
+            request = replace(request, overrides=replace(request.overrides, is_absent_zero=False))
+        metric = self._name(await define_metric(resolver, self._workload, request))
+        if self.is_for_keda:
+            metric = _convert_for_keda(metric, self._workload, request)
+        runner = TrialRunner(resolver, self._cluster.client, self._workload)
+        target = self._get_target()
+        trial = await run_checked(runner, metric, target, self._list_other_metrics())
+        warnings = (*metric.warnings, *_list_trial_warnings(metric, trial, target))
+        return Draft(await self._build_manifest(metric), metric, target, trial, warnings)
+
+    async def force(self, settings: SourceSettings) -> Draft:
+        """Use the query as written, without Prometheus. Raise UsageError if the controller would reject it."""
+        target_type = self._request.overrides.target_type or "AverageValue"
+        try:
+            metric = self._name(force_query(self._workload, self._request.query, target_type, settings))
+        except PromqlError as error:
+            raise UsageError(f"--query: {error}") from error
+        return Draft(await self._build_manifest(metric), metric, self._get_target(), None, metric.warnings)
+
+    async def write(self, manifest: Manifest, *, is_server_dry_run: bool) -> None:
+        """Create or update the HPA. Raise CommandError if the API server rejects it."""
+        options = {"field_manager": "kubectl-hpa"}
+        if is_server_dry_run:
+            options["dry_run"] = "All"
+        namespace = self._workload.namespace
+        name = manifest["metadata"]["name"]
+        body = msgspec.json.encode(manifest)
+
+        def send(api: Any) -> Any:
+            if self._replaced:
+                return api.autoscaling_v2.replace_namespaced_horizontal_pod_autoscaler(name, namespace, body, **options)
+            return api.autoscaling_v2.create_namespaced_horizontal_pod_autoscaler(namespace, body, **options)
+
+        try:
+            await self._cluster.client.call(send, RequestClass.STATUS)
+        except (ClientError, Conflict) as error:
+            raise CommandError(f"not {'changed' if self._replaced else 'created'}: {error}") from error
+
+    async def refresh(self, draft: Draft) -> Manifest:
+        """Return the manifest again. A status update since the draft would make a replacement conflict."""
+        return await self._build_manifest(draft.metric)
+
+    def _get_target(self) -> str:
+        if self._request.target or self.existing is None:
+            return self._request.target
+        metric = self.existing.spec.metrics[self._replaced[0]]
+        assert isinstance(metric, NamedMetric)  # noqa: S101  # `find_replaced` selects no other metric.
+        return str(quantity.from_milli(get_effective_target(metric).amount or 1))
+
+    def _list_other_metrics(self) -> Sequence[Mapping[str, Any]]:
+        """Return the resource metrics that take part in the trial. Other sources cannot be read from here."""
+        if self.existing is None or not self._replaced:
+            return self._request.others
+        entries = msgspec.json.decode(self.existing.spec_text)["metrics"]
+        return [entry for entry in entries if entry["type"] in ("Resource", "ContainerResource")]
+
+    def _name(self, metric: DerivedMetric) -> DerivedMetric:
+        sources = self._cluster.sources
+        configured = sources.queries.get(self._workload.namespace, {}) if sources else {}
+        hpas = self._other_hpas
+        reserved: list[str] = []
+        if self.existing is not None and self._replaced:
+            kept = (item for index, item in enumerate(self.existing.spec.metrics) if index not in self._replaced)
+            reserved = [item.metric.name for item in kept if isinstance(item, NamedMetric)]
+            replaced = self._request.replaced
+            is_plain_annotation = replaced in get_queries(self.existing.metadata).by_metric and replaced.isidentifier()
+            if is_plain_annotation and replaced.islower() and not metric.value_reason:
+                metric = replace(metric, name=replaced)
+        return manifests.choose_name(metric, self._get_name(), hpas, configured, reserved)
+
+    def _get_name(self) -> str:
+        if self.existing is not None:
+            return self.existing.name
+        return self._request.name or self._workload.target.name
+
+    async def _build_manifest(self, metric: DerivedMetric) -> Manifest:
+        request = self._request
+        metrics = metric.build_metrics(self._get_target())
+        annotated = {} if metric.value_reason else metric.queries
+        if self.existing is None or not self._replaced:
+            _check_minimum(request, metric)
+            metrics += map(dict, request.others)
+            return manifests.build_manifest(self._get_name(), self._workload, request.limits, metrics, annotated)
+
+        path = ("apis", "autoscaling", "v2", "namespaces", self._workload.namespace, "horizontalpodautoscalers")
+        live = await self._cluster.get(*path, self.existing.name)
+        hpa, _ = decode_watched_autoscaler(msgspec.json.encode(live))
+        if hpa.spec != self.existing.spec:
+            raise CommandError(f"HPA {hpa.key} was changed meanwhile; run this command again")
+        return manifests.replace_metric(live, hpa, request.replaced, metrics, annotated)
 
 
-def format_rule_steps(definition: Definition, sources: Sources | None, installed: str) -> tuple[str, str]:
-    """Return the instruction that adds a rule to the `installed` rules, and the YAML and commands that it refers to."""
-    rules = definition.build_rules()
-    with suppress(yaml.YAMLError):
-        document = yaml.safe_load(installed)
-        if isinstance(document, dict) and ("externalRules" in document or isinstance(document.get("rules"), list)):
-            rules = {"rules" if definition.is_per_pod else "externalRules": rules[definition.family]}
-    if installed and not re.match("# Helm value", installed):
-        reader = "the controller" if sources and sources.rules else "prometheus-adapter"
-        return f"add this rule after the others in the rules of {reader}, and restart it", dump_yaml(rules)
-    scope = f"--namespace {sources.namespace if sources and sources.namespace else 'hpa-system'}"
-    values = dump_yaml({"rules": rules if installed else {"default": False, **rules}})
-    upgrade = f"helm upgrade hpa-controller charts/hpa-controller {scope} --reuse-values --values values.yaml"
-    if not installed:
-        return "save this rule as values.yaml, and upgrade the release", f"{values}\n{upgrade}"
-    # Helm replaces lists instead of merging them, so the file needs the installed rules too.
-    download = f"helm get values hpa-controller {scope} --output yaml > values.yaml"
-    return "add this rule after the others in values.yaml, and upgrade the release", f"{download}\n{values}\n{upgrade}"
+def _find_existing(
+    workload: ScaleTarget, hpas: Sequence[HorizontalPodAutoscaler], request: CreateRequest
+) -> HorizontalPodAutoscaler | None:
+    target = workload.target
+    subject = f"{target.kind} {target.name}"
+    current = [hpa for hpa in hpas if (hpa.spec.target.kind, hpa.spec.target.name) == (target.kind, target.name)]
+    if request.replaced:
+        named = [hpa for hpa in current if request.name in ("", hpa.name)]
+        if not named:
+            raise CommandError(f"no HPA {f'named {request.name} ' if request.name else ''}scales {subject}")
+        if len(named) > 1:
+            raise CommandError(f"several HPAs scale {subject}; choose one with --name")
+        return named[0]
+
+    is_preview = request.is_dry_run and all(hpa.name == (request.name or target.name) for hpa in current)
+    if current and not is_preview:
+        raise CommandError(
+            f"HPA {current[0].key} already scales {subject}, and two HPAs would stop each other; "
+            "change one of its metrics with --replace-metric NAME, "
+            f"or add `--name {current[0].name} --dry-run -o yaml` and apply the output"
+        )
+    return current[0] if current else None
 
 
-async def is_other_controller_active(
-    cluster: ClusterAccess, location: ControllerLocation, namespace: str
-) -> bool | None:
-    """Return whether another controller manages the HPAs of a namespace, or None if no HPA shows it yet."""
-    with suppress(UnreachableError, ResponseError):
-        async with connect_controller(location, (cluster.connection, cluster.client)) as controller:
-            rows = [
-                row for row in (await get_json(controller, TOP_PATH, TopResponse))[1].rows if row.synced_s is not None
-            ]
-        # The built-in controller manages all namespaces or none, but each namespace has its own mode.
-        is_shadow = any(row.not_written == "shadow" for row in rows if row.namespace == namespace)
-        return (is_shadow or any(row.not_written == "foreign-writer" for row in rows)) if rows else None
-    return None
+def _check_minimum(request: CreateRequest, metric: DerivedMetric) -> None:
+    needs_pods = metric.is_per_pod or any(plan.selection.owner_label for plan in metric.plans)
+    if request.limits[0] == 0 and needs_pods:
+        problem = "only the pods report this metric, so nothing could start the workload again from 0 replicas"
+        raise UnresolvedError(problem, [("--min", "1")])
 
 
-def find_obstacle(definition: Definition, sources: Sources, *, is_other_active: bool) -> str:
-    """Return why the active controller could not read a metric whose rule, if any, is installed; or ""."""
-    if definition.rule is not None:
-        sources = replace(sources, query_annotations=True, serves_annotations=True)
-    return sources.find_obstacle(definition.family, is_other_controller_active=is_other_active)
+async def define_metric(resolver: Resolver, workload: ScaleTarget, request: CreateRequest) -> DerivedMetric:
+    """Derive a metric from a selector, or check a query. Raise UsageError for invalid text, or UnresolvedError."""
+    try:
+        if not request.query:
+            return await resolver.resolve(workload, _parse_selector(request.selector), request.overrides)
+        return await define_query(resolver, workload, request.query, request.overrides)
+    except NoSeriesError as error:
+        absence = await explain_absence(resolver, error.selector)
+        raise UnresolvedError(str(absence), () if request.query else absence.choices) from error
+    except PromqlError as error:
+        if request.query:
+            raise UsageError(f"--query: {error}") from error
+        raise UsageError(f"--metric: {error}; pass an expression with --query") from error
+
+
+def _parse_selector(text: str) -> MetricSelector:
+    matchers = parse_series_selector(text)
+    names = [item.value for item in matchers if item.label == NAME and item.operator == "="]
+    if not names:
+        raise UsageError(f"--metric {text!r} has no series name; `kubectl hpa metrics` lists the names")
+    return MetricSelector(names[0], tuple(item for item in matchers if item.label != NAME))
+
+
+def _convert_for_keda(metric: DerivedMetric, workload: ScaleTarget, request: CreateRequest) -> DerivedMetric:
+    """Return a metric as a trigger needs it: a single value, with all its matchers, and without a guard."""
+    if request.query and metric.is_per_pod:
+        raise UnresolvedError("the query returns a value for each pod, but KEDA needs one; wrap it in sum()")
+    query = request.query or render_single_value(metric.plans[0], workload)
+    is_average = metric.is_per_pod and metric.plans[0].is_average
+    warning = "a trigger has no guard, and KEDA reads an empty result as 0 unless ignoreNullValues is false"
+    return replace(
+        metric,
+        query=query,
+        is_per_pod=False,
+        target_type="Value" if is_average else metric.target_type,
+        guard="",
+        value_reason="KEDA sends the query as it is",
+        warnings=(*metric.warnings, warning),
+    )
+
+
+async def run_checked(
+    runner: TrialRunner, metric: DerivedMetric, target: str, others: Sequence[Mapping[str, Any]] = ()
+) -> TrialResult:
+    """Run a metric. Raise UnresolvedError if it has no usable value, or if its target type is an open question."""
+    try:
+        trial = await runner.run(metric, target, others)
+    except NoValueError as error:
+        raise _explain_no_value(metric) from error
+    if min(trial.values.values()) < 0:
+        problem = "the query returns a negative value, which Kubernetes reads as a huge load"
+        raise UnresolvedError(problem, [choose_query(f"clamp_min({metric.query}, 0)")])
+    if metric.target_type is not None:
+        return trial
+
+    as_total = await runner.run(replace(metric, target_type="AverageValue"), target)
+    as_average = await runner.run(replace(metric, target_type="Value"), target)
+    value = format_amount(round(sum(trial.values.values()) * 1000))
+    raise UnresolvedError(
+        f"the data does not show what the value {value} is: "
+        f"as a total that the pods share (AverageValue), it asks for {format_replicas(as_total.proposed)}; "
+        f"as a level that each pod has (Value), it asks for {as_average.proposed}",
+        [("--target-type", "AverageValue"), ("--target-type", "Value")],
+    )
+
+
+def _explain_no_value(metric: DerivedMetric) -> UnresolvedError:
+    problem = f"the query has no value now: {choose_query(metric.query)[1]}"
+    for plan in metric.plans:
+        selection = plan.selection
+        name = selection.given.name
+        if plan.is_counter and max(len(item.samples) for item in selection.series) < COMPLETE_SCRAPES:
+            return UnresolvedError(f"{name} is too new for a rate; try again in {COMPLETE_SCRAPES * plan.interval_s}s")
+        if not plan.is_counter and not plan.is_absent_zero and not selection.is_written:
+            last = format_amount(round(max(item.value for item in selection.series) * 1000))
+            problem = f"{name} is absent now, and its last value was {last}; try again when it is back"
+            if selection.owner_label:
+                problem += "; a silent pod may be saturated, so read that as 0 only if you know that it means idle"
+            return UnresolvedError(problem, [("--absent-as-zero=true",)] if plan.targets else [])
+    return UnresolvedError(problem)
+
+
+def _list_trial_warnings(metric: DerivedMetric, trial: TrialResult, target: str) -> Iterator[str]:
+    target_value = quantity.milli(target) / 1000
+    is_average = metric.target_type == "Value" or any(plan.is_average for plan in metric.plans)
+    if is_average and 0 < max(trial.values.values()) <= 1 < target_value:
+        yield f"if this metric is a fraction, it can never reach the target {target}"
+    for plan in metric.plans:
+        probes_per_s = plan.selection.probe_rate_per_s
+        if probes_per_s > _PROBE_SHARE_MAX * target_value:
+            yield f"probes add {probes_per_s:.2g} requests per second to each pod, which counts as load"
+        if plan.is_absent_zero and not any(trial.values.values()) and plan.selection.age_s > plan.interval_s:
+            yield f"{plan.selection.given.name} is absent now, so the value 0 comes only from the fallback"
+    if trial.is_guard_closed:
+        yield f"the guard has no value yet, because {_explain_closed_guard(metric)}"
+    yield from (f"no scale-down while: {text}" for text in trial.errors)
+
+
+def _explain_closed_guard(metric: DerivedMetric) -> str:
+    for plan in metric.plans:
+        for up in plan.targets.up if plan.targets else ():
+            if not up.value:
+                return f"the target {up.get('pod') or up.get('instance')} is down; the value may be too low"
+    return f"its data has not been complete for {metric.guard_delay_s}s; the value may be too low"

@@ -1,222 +1,223 @@
-"""Render a plan or a written query as an HPA's metric, with its annotation or its rule."""
+"""Turn a plan into an HPA's metric with its guard, and decide between the annotation and the chart value."""
 
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 import msgspec
-import yaml
+from msgspec.structs import replace
 
-from controller.api.annotations import ANNOTATION
 from controller.metrics.options import Family, SourceSettings
-from controller.metrics.prometheus.history import build_pod_name_pattern
-from controller.metrics.prometheus.promql.selectors import Matcher, format_label, format_matchers
-from controller.tools.resolver.model import Plan, Selector, Workload, get_shared_labels
-from controller.tools.resolver.ownership import INFO
-from controller.tools.resolver.samples import SCRAPES_PER_WINDOW
+from controller.metrics.prometheus.promql.selectors import Matcher, format_matchers
+from controller.tools.guards import build_guard_metric, build_guard_name
+from controller.tools.query_shape import QueryShape
+from controller.tools.resolver.combination import infer_target_type
+from controller.tools.resolver.model import (
+    Overrides,
+    Plan,
+    ScaleTarget,
+    Series,
+    TargetType,
+    UnresolvedError,
+    get_shared_labels,
+    list_values,
+    match_any,
+)
+from controller.tools.resolver.ownership import NAMESPACE_LABEL, get_scraped_namespace_label
+from controller.tools.resolver.rendering import PlanRenderer, count_guard_scrapes, get_guard_offset_s, match_pods
 
-_LABEL_MATCHERS: Final = "<<.LabelMatchers>>"
 _NAME_MAX: Final = 200
 
 
-class Definition(msgspec.Struct, frozen=True):
+class DerivedMetric(msgspec.Struct, frozen=True):
     """A metric that an HPA can use.
 
     Attributes:
-        query: The PromQL of the annotation, or the `metricsQuery` of the rule.
-        is_average: Whether an External value is already an average over the pods.
-        rule: The rule without its name, or None if an annotation is enough.
-        rule_reason: Why an annotation is not enough.
-        is_public: Whether the rule gives the value to the HPAs of every namespace.
+        target_type: The target type, or None if only the user can tell a total from a value per pod.
+        guard: The query of the metric's guard, or "".
+        guard_delay_s: The time for which the scrape targets must be complete before the guard has a value.
+        value_reason: Why the queries need the chart value `prometheus.queries`, or "" if an annotation is enough.
+        plans: The plan of each series that the query reads.
     """
 
     name: str
     query: str
     is_per_pod: bool
-    is_average: bool = False
-    rule: Mapping[str, Any] | None = None
-    rule_reason: str = ""
-    is_public: bool = False
+    target_type: TargetType | None = "AverageValue"
+    guard: str = ""
+    guard_delay_s: int = 0
+    value_reason: str = ""
+    plans: tuple[Plan, ...] = ()
     evidence: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
 
     @property
     def family(self) -> Family:
-        """The metrics API that serves the metric."""
+        """The metrics API that serves the metric and its guard."""
         return "custom" if self.is_per_pod else "external"
 
-    def build_metric(self, target: str) -> dict[str, Any]:
-        """Return the entry of `spec.metrics` for a target value per pod."""
+    @property
+    def queries(self) -> dict[str, str]:
+        """The metric's query and its guard's, by metric name."""
+        queries = {self.name: self.query}
+        if self.guard:
+            queries[build_guard_name(self.name)] = self.guard
+        return queries
+
+    def build_metrics(self, target: str) -> list[dict[str, Any]]:
+        """Return the entries of `spec.metrics` for a target value per pod: the metric, and then any guard."""
         goal = {"type": "AverageValue", "averageValue": target}
-        if self.is_average and not self.is_per_pod:
+        if self.target_type == "Value":
             goal = {"type": "Value", "value": target}
         kind = "Pods" if self.is_per_pod else "External"
-        return {"type": kind, kind.lower(): {"metric": {"name": self.name}, "target": goal}}
+        metrics = [{"type": kind, kind.lower(): {"metric": {"name": self.name}, "target": goal}}]
+        if self.guard:
+            metrics.append(build_guard_metric(self.name))
+        return metrics
 
-    def build_annotations(self) -> dict[str, str]:
-        """Return the HPA's annotation with this query, or nothing if there is a rule."""
-        return {} if self.rule else {ANNOTATION: dump_yaml({self.name: self.query}) + "\n"}
-
-    def build_rules(self) -> dict[str, Any]:
-        """Return the rule as the chart's `rules` value."""
-        return {self.family: [{**(self.rule or {}), "name": {"as": self.name}, "metricsQuery": self.query}]}
-
-    def describe_readers(self) -> str:
-        """Say which tenants the rule lets read the series."""
-        if not self.is_public:
-            return "each namespace can read only its own series through this rule"
-        scope = " for pods of the same name" if self.is_per_pod else ""
-        return f"this rule lets the HPAs of every namespace read this value{scope}"
-
-
-class _Dumper(yaml.SafeDumper):
-    def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> yaml.ScalarNode:
-        return super().represent_scalar(tag, value, "|" if "\n" in value else style)
+    def describe_access(self) -> str:
+        """Say which namespaces the queries read, according to their own text."""
+        uses = [use for query in self.queries.values() for use in QueryShape(query).uses]
+        joined = [use.selector for use in uses if use.selector.name == "target_info"]
+        namespaces: set[str] = set()
+        for selector in joined or [use.selector for use in uses]:
+            values = [item.value for item in selector.matchers if _pins_namespace(item)]
+            if not values:
+                return f"the query is not limited to a namespace: it reads every series of {selector}"
+            namespaces.update(values)
+        noun = "namespace" if len(namespaces) == 1 else "namespaces"
+        return f"the query reads series of the {noun} {', '.join(sorted(namespaces))}"
 
 
-def dump_yaml(value: object) -> str:
-    """Format YAML without folding long queries, and with block scalars for annotations."""
-    return yaml.dump(value, Dumper=_Dumper, sort_keys=False, width=1_000_000).rstrip()
+def _pins_namespace(matcher: Matcher) -> bool:
+    return matcher.operator == "=" and bool(matcher.value) and bool(NAMESPACE_LABEL.search(matcher.label))
 
 
-def format_range(seconds: int) -> str:
-    """Format a PromQL duration."""
-    return f"{seconds}s" if seconds % 60 else f"{seconds // 60}m"
-
-
-def build_metric_name(series: str, *, is_rate: bool, prefix: Iterable[str] = ()) -> str:
+def build_metric_name(series: str, *, is_rate: bool, prefix: str = "") -> str:
     """Return a readable metric name that is valid in a URL."""
-    name = f"{re.sub('_(total|count)$', '', series)}_per_second" if is_rate else series
-    return re.sub("[^a-z0-9]+", "_", "_".join((*prefix, name)).lower()).strip("_")[-_NAME_MAX:]
+    name = series
+    if is_rate:
+        name = re.sub("_(total|count)$", "", series) + "_per_second"
+    name = re.sub("[^a-z0-9]+", "_", f"{prefix}_{name}".lower())
+    return name[-_NAME_MAX:].strip("_") or "metric"
 
 
-def get_forced_labels(workload: Workload, settings: SourceSettings) -> dict[str, str]:
+def get_forced_labels(namespace: str, settings: SourceSettings) -> dict[str, str]:
     """Return the labels that the controller requires of every series that an annotation reads."""
-    return {settings.query_policy.namespace_label: workload.namespace, **dict(settings.query_policy.matchers)}
+    return {settings.query_policy.namespace_label: namespace, **dict(settings.query_policy.matchers)}
 
 
-def explain_rule_need(settings: SourceSettings, missing: Mapping[str, str]) -> str:
-    """Say why an annotation cannot read series that lack some of the forced labels, or return ""."""
+def build_matchers(labels: Mapping[str, str]) -> list[Matcher]:
+    """Return a matcher for each label."""
+    return [Matcher(label, "=", value) for label, value in labels.items()]
+
+
+def format_guard(conditions: Iterable[str]) -> str:
+    """Return the query that reads 0 while all the conditions hold, and has no value otherwise."""
+    lines = "\nand ".join(dict.fromkeys(conditions))
+    if "\n" not in lines:
+        return f"0 * ({lines})"
+    return "0 * (" + lines.replace("\n", "\n  ") + ")"
+
+
+def explain_missing_guard(plan: Plan, *, has_partial_guard: bool) -> str:
+    """Return the warning for a total whose series have no `up` series."""
+    cause = f"no `up` series describes {plan.selection.given.name}, as is usual for pushed and recorded series"
+    if has_partial_guard:
+        return f"the guard covers only gaps in the data: {cause}, so a source that stays down can cause a scale-down"
+    return f"no guard is possible: {cause}, so a source that fails can cause a scale-down"
+
+
+def explain_value_need(plans: Iterable[Plan], namespace: str, settings: SourceSettings) -> str:
+    """Return why an annotation cannot hold the queries of these plans, or ""."""
+    forced = get_forced_labels(namespace, settings)
+    restriction = f"an annotation can read only series with {format_matchers(build_matchers(forced))}"
+    for plan in plans:
+        if plan.selection.is_joined or not _all_have(plan.selection.series, forced):
+            return restriction
+        needs_targets = plan.is_absent_zero or not plan.selection.pod_label
+        if needs_targets and plan.targets is not None and not _all_have(plan.targets.up, forced):
+            return f"the exporter is scraped in another namespace, and {restriction}"
     if not settings.query_annotations:
-        return "query annotations are turned off"
-    text = format_matchers(Matcher(label, "=", value) for label, value in missing.items())
-    return text and f"an annotation can read only series with {text}"
+        return "query annotations are turned off (chart value prometheus.queryAnnotations=true turns them on)"
+    return ""
 
 
-def define(plan: Plan, workload: Workload, settings: SourceSettings) -> Definition:
-    """Render a plan as an annotation if the controller allows that, and otherwise as a rule."""
+def _all_have(series: Iterable[Series], labels: Mapping[str, str]) -> bool:
+    return all(labels.items() <= item.labels.items() for item in series)
+
+
+def list_origin_matchers(plan: Plan) -> list[Matcher]:
+    """Return the matchers that a selector lacks for the job and the namespace in which its series were scraped."""
+    series = plan.selection.series
+    labels = ("job", get_scraped_namespace_label(get_shared_labels(series)))
+    return [
+        match_any(label, list_values(series, label))
+        for label in labels
+        if label and all(item.get(label) for item in series) and not plan.selection.selector.mentions(label)
+    ]
+
+
+def define(plan: Plan, workload: ScaleTarget, settings: SourceSettings, overrides: Overrides) -> DerivedMetric:
+    """Render a plan as a metric. Raise UnresolvedError if the target type does not fit it."""
     selection = plan.selection
-    forced = get_forced_labels(workload, settings)
-    shared = get_shared_labels(selection.series)
-    pod_label = selection.pod_label
-    name = selection.given.name
-    missing = {label: value for label, value in forced.items() if shared.get(label) != value}
-    reason = explain_rule_need(settings, missing) or ("it needs a join" if selection.is_joined else "")
-    if not reason and not re.fullmatch(r"[\w:]+", "".join((name, pod_label, *plan.copy_labels))):
-        reason = "an annotation cannot use names with dots"
-    evidence = list(selection.evidence)
-    warnings = list(selection.warnings)
-    if not reason and plan.guard is not None and not forced.items() <= plan.guard_labels.items():
-        plan = msgspec.structs.replace(plan, guard=None)
-        warnings.append(
-            "an absent series is not read as 0, because the exporter's `up` series is outside the namespace"
-        )
-    if plan.guard is not None:
-        evidence.append("an absent series reads as 0 while its scrape target is up")
-    common: dict[str, Any] = {"evidence": tuple(evidence), "warnings": tuple(warnings), "is_average": plan.is_average}
-    if not reason:
-        query = _render(plan, implied=[Matcher(label, "=", value) for label, value in forced.items()])
-        query = rename_pod_label(query, pod_label) if pod_label else query
-        return Definition(build_metric_name(name, is_rate=plan.is_counter), query, bool(pod_label), **common)
-    label = selection.namespace_label
-    fixed = [Matcher(key, "=", value) for key, value in settings.query_policy.matchers if shared.get(key) == value]
-    if pod_label and not label:
-        fixed.append(_match_pods(plan, workload))
-    query = _render(plan, templated=Matcher(label, "=", workload.namespace) if label else None, fixed=fixed)
-    # The controller finds a rule only while the series of its seriesQuery exist.
-    series = INFO if selection.is_joined else "up" if pod_label and plan.guard is not None else name
-    return Definition(
-        build_metric_name(name, is_rate=plan.is_counter, prefix=(workload.namespace, workload.target.name)),
-        query,
-        bool(pod_label),
-        rule=build_rule(series, label, pod_label),
-        rule_reason=reason,
-        is_public=not label,
-        **common,
+    is_per_pod = bool(selection.pod_label)
+    if is_per_pod and overrides.target_type == "Value":
+        problem = "the series belong to the pods, and a Pods metric compares their average with the target"
+        raise UnresolvedError(problem, [("--target-type", "AverageValue")])
+
+    value_reason = explain_value_need([plan], workload.namespace, settings)
+    if value_reason:
+        implied = build_matchers(dict(settings.query_policy.matchers))
+        renderer = PlanRenderer(plan, implied=implied, pinned=_list_pins(plan, workload))
+    else:
+        renderer = PlanRenderer(plan, implied=build_matchers(get_forced_labels(workload.namespace, settings)))
+
+    prefix = workload.target.name if value_reason else ""
+    metric = DerivedMetric(
+        build_metric_name(selection.given.name, is_rate=plan.is_counter, prefix=prefix),
+        renderer.render(),
+        is_per_pod,
+        "AverageValue" if is_per_pod else overrides.target_type or infer_target_type(plan),
+        value_reason=value_reason,
+        plans=(plan,),
+        evidence=tuple(selection.evidence),
+        warnings=tuple(selection.warnings),
     )
+    return metric if is_per_pod else add_guard(metric, [(plan, renderer, 0)])
 
 
-def build_rule(series: str, namespace_label: str, pod_label: str) -> dict[str, Any]:
-    """Return a rule's `seriesQuery` and `resources`. Without `namespace_label`, it does not isolate namespaces."""
-    overrides = {namespace_label or "namespace": {"resource": "namespace"}}
-    overrides |= {pod_label: {"resource": "pod"}} if pod_label else {}
-    resources = {"overrides": overrides} if namespace_label or pod_label else {"namespaced": False}
-    return {"seriesQuery": str(Selector(series)), "resources": resources}
+def add_guard(metric: DerivedMetric, sources: Iterable[tuple[Plan, PlanRenderer, float]]) -> DerivedMetric:
+    """Add the guard of a total, or a warning. `sources` has each plan with its renderer and its range in seconds."""
+    conditions = []
+    warnings = list(metric.warnings)
+    delay_s = 0
+    for plan, renderer, range_s in sources:
+        condition = renderer.render_guard(range_s) if plan.interval_s else ""
+        if condition:
+            conditions.append(condition)
+            span_s = (count_guard_scrapes(plan, range_s) - 1) * plan.interval_s
+            delay_s = max(delay_s, span_s + get_guard_offset_s(plan))
+        if plan.targets is None or not condition:
+            warnings.append(explain_missing_guard(plan, has_partial_guard=bool(condition)))
+    guard = format_guard(conditions) if conditions else ""
+    return replace(metric, guard=guard, guard_delay_s=delay_s, warnings=tuple(warnings))
 
 
-def rename_pod_label(query: str, label: str) -> str:
-    """Make a query return the pod in the label that annotations use."""
-    return query if label == "pod" else f'label_replace({query}, "pod", "$1", "{label}", "(.+)")'
+def render_single_value(plan: Plan, workload: ScaleTarget) -> str:
+    """Render a plan as a query that needs no further matchers and returns one value, as a KEDA trigger requires."""
+    pinned = _list_pins(plan, workload)
+    if plan.selection.pod_label:
+        pinned.append(match_pods(workload, plan.selection.pod_label))
+    return " ".join(PlanRenderer(plan, pinned=pinned).render_total().split("\n"))
 
 
-def render_total(plan: Plan, across_pods: str = "", workload: Workload | None = None) -> str:
-    """Render a plan as a query that needs no further matchers, for `--query` or a KEDA trigger.
-
-    With `across_pods`, that aggregation reduces the pods to one value. It needs the `workload` to select future pods.
-    """
-    if not across_pods or not plan.selection.owner_label:
-        return _render(plan)
-    if not plan.selection.pod_label:
-        return _render(plan, operation=across_pods)
-    return f"{across_pods}({_render(plan, fixed=[_match_pods(plan, workload)] if workload else [])})"
-
-
-def _match_pods(plan: Plan, workload: Workload) -> Matcher:
-    label = plan.selection.pod_label
-    pattern = build_pod_name_pattern(workload.target)
-    is_usual = all(re.fullmatch(pattern, pod.name) for pod in workload.pods)
-    return Matcher(label, "=~", pattern if is_usual else f"{workload.target.name}-.+")
-
-
-def _render(
-    plan: Plan,
-    *,
-    implied: Iterable[Matcher] = (),
-    templated: Matcher | None = None,
-    fixed: Iterable[Matcher] = (),
-    operation: str = "",
-) -> str:
-    """Render a plan. Leave out the `implied` matchers, let the controller supply `templated`, and add `fixed`."""
+def _list_pins(plan: Plan, workload: ScaleTarget) -> list[Matcher]:
+    """Return the matchers that keep other tenants' series out of a query that the controller does not confine."""
     selection = plan.selection
-    omitted = {*implied, templated}
-    added = tuple(fixed)
-
-    def select(name: str, matchers: Iterable[Matcher], *, is_scoped: bool) -> str:
-        kept = tuple(item for item in dict.fromkeys(matchers) if item not in omitted or not is_scoped)
-        return Selector(name, kept).format(_LABEL_MATCHERS if templated and is_scoped else "")
-
-    own = (*selection.selector.matchers, *(() if selection.is_joined else added))
-    query = select(selection.given.name, own, is_scoped=not selection.is_joined)
-    if plan.is_counter:
-        query = f"rate({query}[{format_range(SCRAPES_PER_WINDOW * (plan.interval_s or 15))}])"
-    pod = format_label(selection.pod_label) if selection.pod_label else ""
-    if selection.is_joined:
-        info = select(INFO, added, is_scoped=True)
-        query = f"{query} * on (job, instance) group_left ({pod}) max by (job, instance, {pod}) ({info})"
-    if plan.copy_labels:
-        query = f"max without ({', '.join(map(format_label, plan.copy_labels))}) ({query})"
-    by = f" by ({pod}) " if pod else ""
-    total = "avg" if plan.is_average else "sum"
-    query = f"max(sum by (instance) ({query}))" if operation == "max" else f"{total}{by}({query})"
-    if plan.guard is None:
-        return query
-    is_scoped = templated is None or plan.guard_labels.get(templated.label) == templated.value
-    up = select(
-        "up",
-        (
-            *plan.guard,
-            *(item for item in added if item.label == selection.pod_label or item.label in plan.guard_labels),
-        ),
-        is_scoped=is_scoped,
-    )
-    return f"{query} or 0 * (min{by}({up}) == 1)" if pod else f"{query} or (vector(0) and on () min({up}) == 1)"
+    pins = list_origin_matchers(plan)
+    if selection.is_joined and selection.namespace_label:
+        pins.append(Matcher(selection.namespace_label, "=", workload.namespace))
+    if selection.pod_label and not selection.namespace_label:
+        pins.append(match_pods(workload, selection.pod_label))
+    return pins

@@ -1,23 +1,32 @@
 """The inputs and results of the resolver's inference."""
 
 import re
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
 from controller.api.observed import Pod, Scale
 from controller.api.spec import Reference
-from controller.metrics.prometheus.promql.literals import quote_string
-from controller.metrics.prometheus.promql.selectors import Matcher, format_matchers
+from controller.metrics.prometheus.promql.selectors import Matcher
+from controller.tools.query_shape import MetricSelector
 
 Labels = Mapping[str, str]
+Choice = tuple[str, ...]
+"""Arguments of `create` that answer a question."""
+
+TargetType = Literal["AverageValue", "Value"]
 CHOICES_MAX: Final = 8
 
 
-class Workload(msgspec.Struct, frozen=True):
-    """A scale target. `addresses` maps IPs to pod names, and `services` has the Services that select its pods."""
+class ScaleTarget(msgspec.Struct, frozen=True):
+    """A workload with its pods.
+
+    Attributes:
+        addresses: The name of the pod at each IP address.
+        services: The Services that select the pods.
+        probes: The requests per second that the kubelet sends to each HTTP path of one pod.
+    """
 
     namespace: str
     target: Reference
@@ -25,51 +34,49 @@ class Workload(msgspec.Struct, frozen=True):
     pods: tuple[Pod, ...] = ()
     addresses: Mapping[str, str] = {}
     services: tuple[str, ...] = ()
+    probes: Mapping[str, float] = {}
+
+
+class Overrides(msgspec.Struct, frozen=True):
+    """The user's answers, which replace the inference. None leaves a question to the data."""
+
+    target_type: TargetType | None = None
+    is_absent_zero: bool | None = None
 
 
 class Series(msgspec.Struct, frozen=True):
-    """A series without its name. `samples` has Unix times in seconds with finite values, and is never empty."""
+    """A series without its name.
+
+    Attributes:
+        samples: Unix times in seconds with finite values. There is at least one.
+        is_histogram: Whether the series is a native histogram. The values are then its counts.
+    """
 
     labels: Labels
     samples: Sequence[tuple[float, float]]
+    is_histogram: bool = False
+
+    @property
+    def source(self) -> tuple[str, str]:
+        """The job and instance, which identify the scrape target."""
+        return self.get("job"), self.get("instance")
+
+    @property
+    def value(self) -> float:
+        """The newest value."""
+        return self.samples[-1][1]
 
     def get(self, label: str) -> str:
         """Return a label's value. As in Prometheus, a missing label is empty."""
         return self.labels.get(label, "")
 
 
-class Selector(msgspec.Struct, frozen=True):
-    """A series name and matchers."""
-
-    name: str
-    matchers: tuple[Matcher, ...] = ()
-
-    def __str__(self) -> str:
-        return self.format()
-
-    def format(self, extra: str = "") -> str:
-        """Return the selector as PromQL, with `extra` after its matchers. A name with dots needs Prometheus 3."""
-        is_plain = re.fullmatch(r"[a-zA-Z_:][a-zA-Z0-9_:]*", self.name)
-        inside = ",".join(
-            filter(None, ("" if is_plain else quote_string(self.name), format_matchers(self.matchers), extra))
-        )
-        return (self.name if is_plain else "") + (inside and f"{{{inside}}}")
-
-    def add(self, *matchers: Matcher) -> "Selector":
-        """Return a narrower selector."""
-        return Selector(self.name, tuple(dict.fromkeys((*self.matchers, *matchers))))
-
-    def mentions(self, label: str) -> bool:
-        """Return whether a matcher uses the label."""
-        return any(matcher.label == label for matcher in self.matchers)
-
-
 class UnresolvedError(Exception):
-    """The data does not determine a metric. Each of the `choices` holds flags of `create` that would."""
+    """The data does not determine a metric. Each of the `choices` would."""
 
-    def __init__(self, message: str, choices: Iterable[tuple[str, object]] = ()) -> None:
+    def __init__(self, message: str, choices: Iterable[Choice] = ()) -> None:
         super().__init__(message)
-        self.choices = tuple(f"{flag} {shlex.quote(str(value))}" for flag, value in choices)
+        self.choices = tuple(choices)
 
 
 class Selection(msgspec.Struct):
@@ -86,15 +93,20 @@ class Selection(msgspec.Struct):
         name_label: The label that holds the name of the workload or its Service, or "".
         namespace_label: The label that holds the workload's namespace, or "".
         is_joined: Whether the pod and namespace labels come from `target_info`.
-        sampled_from: If `series` has only a sample of the pods, the number of pods that have series; otherwise 0.
-        may_be_absent: Whether the author of a query expected idle series to be absent.
+        local: The series of `given` that were scraped in the workload's namespace, whether selected or not.
+        age_s: The age of the newest sample.
+        deleted_pods: The former pods of the workload whose series are still exported.
         may_be_shared: Whether the pods may all report the same external value.
         type_doubt: The reason that the series may be a counter or a gauge, or "".
+        copy_doubt: The reason that some series may be copies, or "".
+        sharing_doubt: The reason that the pods' series may not add up, or "".
+        repeated_labels: The labels whose values count the same events.
+        probe_rate_per_s: The probe requests of one pod that the selected series may still count.
         doubled: The reasons for matchers that exclude second measurements of the same load.
         foreign: The reasons for matchers that exclude the load of other workloads.
     """
 
-    given: Selector
+    given: MetricSelector
     series: list[Series]
     target_labels: frozenset[str] = frozenset()
     is_written: bool = False
@@ -104,19 +116,30 @@ class Selection(msgspec.Struct):
     name_label: str = ""
     namespace_label: str = ""
     is_joined: bool = False
-    sampled_from: int = 0
-    may_be_absent: bool = False
+    local: list[Series] = []
+    age_s: float = 0
+    deleted_pods: list[str] = []
     may_be_shared: bool = False
     type_doubt: str = ""
+    copy_doubt: str = ""
+    sharing_doubt: str = ""
+    repeated_labels: list[str] = []
+    probe_rate_per_s: float = 0
     doubled: list[str] = []
     foreign: list[str] = []
     evidence: list[str] = []
     warnings: list[str] = []
 
     @property
-    def selector(self) -> Selector:
+    def selector(self) -> MetricSelector:
         """The user's selector with the added matchers."""
         return self.given.add(*self.matchers)
+
+    @property
+    def dimensions(self) -> list[str]:
+        """The exporter's own labels."""
+        known = {*self.target_labels, self.owner_label}
+        return [label for label in list_labels(self.series) if label not in known]
 
     def keep(self, matcher: Matcher) -> bool:
         """Add a matcher, and return whether it excludes a series."""
@@ -127,9 +150,35 @@ class Selection(msgspec.Struct):
 
     def ask_for(self, label: str, problem: str, *, may_add_up: bool = False) -> UnresolvedError:
         """Return an error whose choices are the values of a label."""
-        matchers = [Matcher(label, "=", value) for value in list_values(self.series, label)[:CHOICES_MAX]]
-        matchers += [Matcher(label, "=~", ".*")] if may_add_up else []
-        return UnresolvedError(f"{problem}; add a matcher", (("--metric", self.given.add(item)) for item in matchers))
+        values = list_values(self.series, label)
+        if self.given.mentions(label):
+            values = list(filter(None, values))
+        matchers = [Matcher(label, "=", value) for value in values[:CHOICES_MAX]]
+        if may_add_up:
+            matchers.append(Matcher(label, "=~", ".*"))
+        return UnresolvedError(f"{problem}; add a matcher", (choose_metric(self.given.add(item)) for item in matchers))
+
+
+class HealthSeries(msgspec.Struct, frozen=True):
+    """A series with which an exporter reports on its backend, such as `redis_up`."""
+
+    name: str
+    healthy_value: int
+
+
+class ScrapeTargets(msgspec.Struct, frozen=True):
+    """The targets that a metric's series are scraped from.
+
+    Attributes:
+        matchers: The matchers for their `up` series. They stay valid when a pod is replaced.
+        up: The `up` series that match now.
+        is_exclusive: Whether every target that matches exports the metric, so that none can vouch for another.
+    """
+
+    matchers: tuple[Matcher, ...]
+    up: tuple[Series, ...]
+    is_exclusive: bool = True
+    health: tuple[HealthSeries, ...] = ()
 
 
 class Plan(msgspec.Struct, frozen=True):
@@ -139,9 +188,12 @@ class Plan(msgspec.Struct, frozen=True):
         interval_s: The scrape interval, or 0 if it is unknown.
         is_type_certain: Whether the metadata or the samples confirm `is_counter`.
         is_average: Whether each series is an average or a fraction, which must not be added up.
-        copy_labels: The labels in which copies of one measurement differ.
-        guard: Matchers for the `up` series that allow reading an absent series as 0, or None for no zero.
-        guard_labels: The labels that all those `up` series share.
+        copy_labels: The labels in which copies of one measurement were seen to differ.
+        replica_labels: The labels in which a second pod of the exporter would differ, if its series would be copies.
+        targets: The scrape targets, or None if no `up` series describes the series.
+        is_scraped: Whether Prometheus scrapes the series, even if not from the pods that they describe.
+        has_own_timestamps: Whether the exporter dates its samples, so that they do not arrive at regular times.
+        is_absent_zero: Whether an absent series reads as 0.
     """
 
     selection: Selection
@@ -150,20 +202,37 @@ class Plan(msgspec.Struct, frozen=True):
     is_type_certain: bool = True
     is_average: bool = False
     copy_labels: tuple[str, ...] = ()
-    guard: tuple[Matcher, ...] | None = None
-    guard_labels: Labels = {}
+    replica_labels: tuple[str, ...] = ()
+    targets: ScrapeTargets | None = None
+    is_scraped: bool = False
+    has_own_timestamps: bool = False
+    is_absent_zero: bool = False
+
+
+def choose_metric(selector: MetricSelector) -> Choice:
+    """Return the choice of a selector."""
+    return "--metric", str(selector)
+
+
+def choose_query(query: str, target_type: TargetType | None = None) -> Choice:
+    """Return the choice of a query, on one line. No string in the query has a line break, because it is escaped."""
+    choice = ("--query", " ".join(map(str.strip, query.splitlines())))
+    return (*choice, "--target-type", target_type) if target_type else choice
 
 
 def matches(matcher: Matcher, labels: Labels) -> bool:
-    """Evaluate a matcher that the resolver built."""
-    pattern = matcher.value if "~" in matcher.operator else re.escape(matcher.value)
-    return bool(re.fullmatch(pattern, labels.get(matcher.label, ""))) is (matcher.operator[0] == "=")
+    """Evaluate a matcher that the resolver built. A user's pattern must be left to Prometheus."""
+    value = labels.get(matcher.label, "")
+    is_equal = bool(re.fullmatch(matcher.value, value)) if "~" in matcher.operator else value == matcher.value
+    return is_equal != matcher.operator.startswith("!")
 
 
 def match_any(label: str, values: Iterable[str]) -> Matcher:
     """Return a matcher for exactly these values."""
-    first, *others = unique = sorted(set(values))
-    return Matcher(label, "=~", "|".join(map(escape, unique))) if others else Matcher(label, "=", first)
+    unique = sorted(set(values))
+    if len(unique) == 1:
+        return Matcher(label, "=", unique[0])
+    return Matcher(label, "=~", "|".join(map(escape, unique)))
 
 
 def escape(value: str) -> str:
@@ -188,7 +257,8 @@ def list_varying(series: Sequence[Series]) -> list[str]:
 
 def get_shared_labels(series: Sequence[Series]) -> dict[str, str]:
     """Return the labels that all series have with one value."""
-    return {label: series[0].labels[label] for label in sorted(set(list_labels(series)) - set(list_varying(series)))}
+    varying = list_varying(series)
+    return {label: series[0].labels[label] for label in list_labels(series) if label not in varying}
 
 
 def group_by(series: Iterable[Series], labels: Iterable[str]) -> list[list[Series]]:

@@ -5,19 +5,20 @@ stops a match that would otherwise be accepted.
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
 from controller.metrics.prometheus.history import build_pod_name_pattern
 from controller.metrics.prometheus.promql.selectors import Matcher, format_matchers
+from controller.tools.query_shape import MetricSelector
 from controller.tools.resolver.model import (
+    ScaleTarget,
     Selection,
-    Selector,
     Series,
     UnresolvedError,
-    Workload,
+    choose_metric,
     escape,
     group_by,
     list_labels,
@@ -33,7 +34,7 @@ INFO: Final = "target_info"
 NAMESPACE_LABEL: Final = re.compile(r"namespace|(^|_)ns$", re.IGNORECASE)
 REPLICA_LABEL: Final = re.compile(r"(^|_)replica_*$|^prometheus$")
 VOLATILE_LABEL: Final = re.compile(
-    r"pod|instance|node|host|hash|revision|version|leader|zone|replica|chart|(^|_)(u?id|ip)$"
+    r"pod|^instance$|node|host|hash|revision|version|leader|zone|replica|chart|generation|(^|[_.])(u?id|ip)$"
 )
 """Labels that can change when a pod is replaced, so no matcher may fix their value."""
 
@@ -49,45 +50,47 @@ _USUAL_TARGET_LABEL: Final = re.compile(
 _SAMPLED_PODS: Final = 3
 
 
-def build_name_pattern(workload: Workload, *, is_qualified: bool = False) -> str:
+def build_name_pattern(workload: ScaleTarget, *, is_qualified: bool = False) -> str:
     """Return a regular expression for the name of a workload or its Services, alone or with the namespace and port."""
     name = f"({'|'.join(map(escape, sorted({workload.target.name, *workload.services})))})"
     port = "([-_:]([0-9]+|https?|grpc|web))?"
-    qualified = rf"{workload.namespace}[-_/.]{name}{port}(@\w+)?|(.*[|])?{name}[.]{workload.namespace}([.]svc.*)?{port}"
+    qualified = (
+        rf"{workload.namespace}[-_/.](svc_)?{name}{port}(@\w+)?|(.*[|])?{name}[.]{workload.namespace}([.]svc.*)?{port}"
+    )
     return qualified if is_qualified else f"{name}|{qualified}"
 
 
-def build_mention_pattern(workload: Workload) -> str:
+def build_mention_pattern(workload: ScaleTarget) -> str:
     """Return a regular expression for the label values that `choose_narrowing` looks for."""
     pods = [escape(pod.name) for pod in workload.pods[:_SAMPLED_PODS]]
     return "|".join((*pods, build_pod_name_pattern(workload.target), workload.namespace, build_name_pattern(workload)))
 
 
-def choose_narrowing(workload: Workload, mentions: Sequence[Series]) -> tuple[Matcher | None, int]:
+def choose_narrowing(workload: ScaleTarget, mentions: Sequence[Series]) -> tuple[Matcher | None, bool]:
     """Choose a matcher for a name with too many series to read, given the label values that mention the workload.
 
     Returns:
-        The matcher, if any, and the number of pods that it is a sample of. With 0, it must become part of the query.
+        The matcher, if any, and whether it selects a sample of the pods. Otherwise, it must become part of the query.
     """
     pods = {pod.name for pod in workload.pods}
     name = re.compile(build_name_pattern(workload))
     labels = sorted(list_labels(mentions), key=_rank)
     for label in labels:
         if found := sorted(pods.intersection(list_values(mentions, label))):
-            return match_any(label, found[:_SAMPLED_PODS]), len(found)
+            return match_any(label, found[:_SAMPLED_PODS]), True
     for label in labels:
         found = list(filter(name.fullmatch, list_values(mentions, label)))
         if found and not NAMESPACE_LABEL.search(label) and not _CALLER_LABEL.search(label):
-            return match_any(label, found), 0
+            return match_any(label, found), False
     for label in labels:
         if workload.namespace in list_values(mentions, label) and not _CALLER_LABEL.search(label):
-            return Matcher(label, "=", workload.namespace), 0
-    return None, 0
+            return Matcher(label, "=", workload.namespace), False
+    return None, False
 
 
 def select_series(
-    workload: Workload,
-    given: Selector,
+    workload: ScaleTarget,
+    given: MetricSelector,
     series: Sequence[Series],
     targets: Sequence[Series] = (),
     infos: Sequence[Series] = (),
@@ -112,22 +115,60 @@ def select_series(
     if not (is_own or _select_by_address(selection, workload)):
         _select_by_name(selection, workload)
     selection.series = drop_ended(selection.series)
+    selection.local = [item for item in drop_ended(series) if get_scraped_namespace(item) == workload.namespace]
     # Other targets may be scraped in another way.
-    sources = {(item.get("job"), item.get("instance")) for item in selection.series}
-    scraped = [item for item in series if (item.get("job"), item.get("instance")) in sources]
+    sources = {item.source for item in selection.series}
+    scraped = [item for item in series if item.source in sources]
     selection.target_labels = find_target_labels(scraped, targets)
     return selection
 
 
+def get_host(series: Series) -> str:
+    """Return the instance of a series without its port."""
+    return re.sub(r":\d+$", "", series.get("instance")).strip("[]")
+
+
+def get_scraped_namespace_label(labels: Mapping[str, str]) -> str:
+    """Return the label in which Prometheus records the namespace of a scrape target, or ""."""
+    return next((label for label in ("namespace", "kubernetes_namespace") if label in labels), "")
+
+
+def get_scraped_namespace(series: Series) -> str:
+    """Return the namespace in which a series was scraped, or "". Prometheus renames an exporter's own label."""
+    return series.get(get_scraped_namespace_label(series.labels))
+
+
+def check_origin(selection: Selection, workload: ScaleTarget) -> None:
+    """Name where series from another namespace were scraped.
+
+    Any pod can export labels that name any workload, so such series never replace or join the others silently.
+
+    Raises:
+        UnresolvedError: Series of the selector were scraped in several namespaces, and the user has chosen none.
+    """
+    elsewhere = [item for item in selection.series if get_scraped_namespace(item) not in ("", workload.namespace)]
+    if not elsewhere or selection.is_written:
+        return
+    label = get_scraped_namespace_label(elsewhere[0].labels)
+    candidates = replace(selection, series=[*selection.local, *selection.series])
+    namespaces = list_values(candidates.series, label)
+    if len(namespaces) > 1 and not selection.given.mentions(label):
+        problem = f"series of this name were scraped in the namespaces {', '.join(filter(None, namespaces))}"
+        raise candidates.ask_for(label, problem)
+    jobs = ", ".join(list_values(elsewhere, "job"))
+    places = ", ".join(list_values(elsewhere, label))
+    selection.evidence.append(f"the series were scraped in the namespace {places}, by the job {jobs}")
+
+
 def find_target_labels(series: Sequence[Series], targets: Sequence[Series]) -> frozenset[str]:
     """Return the labels that Prometheus attached, as opposed to those of the exporter. `up` has exactly these."""
-    ups = {(group[0].get("job"), group[0].get("instance")): group for group in group_by(targets, ("job", "instance"))}
+    ups = {group[0].source: group for group in group_by(targets, ("job", "instance"))}
     labels = list_labels(series)
     found = {label for label in labels if label in ("job", "instance") or REPLICA_LABEL.search(label)}
     sources = group_by(series, found)
     for label in set(labels) - found:
         is_on_up = all(
-            any(up.get(label) == item.get(label) for up in ups.get((item.get("job"), item.get("instance")), ()))
+            any(up.get(label) == item.get(label) for up in ups.get(item.source, ()))
             for item in series
             if item.get(label)
         )
@@ -162,13 +203,13 @@ def _find_namespace_label(labels: Iterable[str], anchor: str) -> str:
     )
 
 
-def _is_elsewhere(item: Series, anchor: str, workload: Workload) -> bool:
+def _is_elsewhere(item: Series, anchor: str, workload: ScaleTarget) -> bool:
     """Return whether a series describes an object with the same name in another namespace."""
     label = _find_namespace_label(item.labels, anchor)
     return bool(label) and item.get(label) != workload.namespace
 
 
-def _keep_namespace(selection: Selection, workload: Workload, anchor: str, own: Sequence[Series]) -> None:
+def _keep_namespace(selection: Selection, workload: ScaleTarget, anchor: str, own: Sequence[Series]) -> None:
     """Add a matcher for the label that holds the namespace in the series `own`, if there is one."""
     labels = [label for label in list_labels(own) if workload.namespace in list_values(own, label) and label != anchor]
     label = _find_namespace_label(list_labels(own), anchor)
@@ -182,7 +223,7 @@ def _keep_namespace(selection: Selection, workload: Workload, anchor: str, own: 
             selection.foreign.append(f"other namespaces in the label {label}")
 
 
-def _select_by_pod(selection: Selection, workload: Workload) -> bool:
+def _select_by_pod(selection: Selection, workload: ScaleTarget) -> bool:
     names = {pod.name for pod in workload.pods}
     pattern = re.compile(build_pod_name_pattern(workload.target))
     found: dict[str, list[Series]] = {}
@@ -210,7 +251,7 @@ def _select_by_pod(selection: Selection, workload: Workload) -> bool:
     for other, own in found.items():
         disagree = not _CALLER_LABEL.search(other) and any(item.get(label) not in ("", item.get(other)) for item in own)
         if disagree and not selection.given.mentions(label) and not any(item in found[label] for item in own):
-            choices = (("--metric", selection.given.add(Matcher(item, "!=", ""))) for item in (label, other))
+            choices = (choose_metric(selection.given.add(Matcher(item, "!=", ""))) for item in (label, other))
             raise UnresolvedError(f"the pods appear in both {label} and {other}; add a matcher", choices)
     _keep_namespace(selection, workload, "pod" if label == "instance" else label, found[label])
     pods = set(list_values(found[label], label))
@@ -224,14 +265,26 @@ def _select_by_pod(selection: Selection, workload: Workload) -> bool:
             selection.foreign.append("the pods of other workloads")
         elif selection.is_written:
             selection.warnings.append(f"the matcher for {label} also selects the pods of other workloads")
+    selection.deleted_pods = _list_deleted_pods(selection.series, label, workload)
     selection.series = [item for item in selection.series if item.get(label) in pods]
-    selection.owner_label = selection.pod_label = label
+    selection.owner_label = label
+    selection.pod_label = label
     selection.evidence.append(f"the label {label} holds the workload's pods")
     _keep_inbound(selection, workload)
     return True
 
 
-def _keep_inbound(selection: Selection, workload: Workload) -> None:
+def _list_deleted_pods(series: Sequence[Series], label: str, workload: ScaleTarget) -> list[str]:
+    """Return the former pods whose series go on, as in a Pushgateway. A pod's own series end with its last scrape."""
+    names = {pod.name for pod in workload.pods}
+    pattern = re.compile(build_pod_name_pattern(workload.target))
+    newest_s = max(item.samples[-1][0] for item in series)
+    is_relayed = len(list_values(series, "instance")) < len(list_values(series, label)) or not series[0].get("instance")
+    current = [item for item in series if item.samples[-1][0] == newest_s] if is_relayed else []
+    return [pod for pod in list_values(current, label) if pod not in names and pattern.fullmatch(pod)]
+
+
+def _keep_inbound(selection: Selection, workload: ScaleTarget) -> None:
     """Exclude the requests that the workload sends. A service mesh reports them on the same pods."""
     name = re.compile(build_name_pattern(workload))
     series = selection.series
@@ -240,40 +293,46 @@ def _keep_inbound(selection: Selection, workload: Workload) -> None:
     sent = [item for item in series if any(name.fullmatch(item.get(label)) for label in naming if _rank(label)[0])]
     for label in naming:
         if not _rank(label)[0] and any(not name.fullmatch(item.get(label)) for item in sent):
-            selection.keep(matcher := match_any(label, filter(name.fullmatch, list_values(series, label))))
+            matcher = match_any(label, filter(name.fullmatch, list_values(series, label)))
+            selection.keep(matcher)
             selection.doubled.append(f"requests that the workload sends, which {format_matchers([matcher])} excludes")
             return
 
 
-def _select_by_info(selection: Selection, workload: Workload, infos: Sequence[Series]) -> bool:
-    found = Selection(Selector(INFO), list(infos))
+def _select_by_info(selection: Selection, workload: ScaleTarget, infos: Sequence[Series]) -> bool:
+    found = Selection(MetricSelector(INFO), list(infos))
     if not infos or not _select_by_pod(found, workload):
         return False
-    pods = {(item.get("job"), item.get("instance")): item.get(found.pod_label) for item in found.series}
+    pods = {item.source: item.get(found.pod_label) for item in found.series}
     own = [
         replace(item, labels={**item.labels, found.pod_label: pod})
         for item in selection.series
-        if (pod := pods.get((item.get("job"), item.get("instance"))))
+        if (pod := pods.get(item.source))
     ]
     if own:
         selection.series = own
         selection.is_joined = True
-        selection.owner_label = selection.pod_label = found.pod_label
+        selection.owner_label = found.pod_label
+        selection.pod_label = found.pod_label
         selection.namespace_label = found.namespace_label
         selection.evidence.append(f"the label {found.pod_label} of {INFO} holds the workload's pods")
     return bool(own)
 
 
-def _select_by_address(selection: Selection, workload: Workload) -> bool:
+def _select_by_address(selection: Selection, workload: ScaleTarget) -> bool:
     """Select series that identify a pod only by its address. Addresses change, so another label must select them."""
     hosts = {pod.name: pod.name for pod in workload.pods} | dict(workload.addresses)
 
     def get_pod(item: Series) -> str:
-        host = re.sub(r":\d+$", "", item.get("instance")).strip("[]")
-        pod = hosts.get(host) or (hosts.get(host.partition(".")[0]) if f".{workload.namespace}" in host else None)
         # Pods on the host network share their address with the node's exporters.
-        is_other = item.get("pod") or _is_elsewhere(item, "pod", workload)
-        return "" if is_other else pod or ""
+        if item.get("pod") or _is_elsewhere(item, "pod", workload):
+            return ""
+        host = get_host(item)
+        if host in hosts:
+            return hosts[host]
+        # A DNS name starts with the pod, and OpenTelemetry's instance is NAMESPACE.POD.CONTAINER.
+        parts = host.split(".")
+        return next((part for part in parts if part in hosts), "") if workload.namespace in parts else ""
 
     live = drop_ended(selection.series)
     if not (own := list(filter(get_pod, live))):
@@ -299,20 +358,27 @@ def _select_by_address(selection: Selection, workload: Workload) -> bool:
             "otherwise, add the pod's name as a target label in the scrape configuration"
         )
     is_unnamed, _, label, value = min(candidates)
-    selection.keep(matcher := Matcher(label, "=", value))
-    selection.foreign += [f"other pods, which {format_matchers([matcher])} excludes"] if others else []
+    matcher = Matcher(label, "=", value)
+    selection.keep(matcher)
+    if others:
+        selection.foreign.append(f"other pods, which {format_matchers([matcher])} excludes")
     selection.owner_label = "instance"
     selection.evidence.append(
         f"the label instance holds the pods' addresses, and {format_matchers([matcher])} selects only them"
     )
-    if is_unnamed:
+    if is_unnamed and not selection.is_written:
         selection.warnings.append(
             f"any other workload that exports this series with {format_matchers([matcher])} would count too"
         )
     return True
 
 
-def _select_by_name(selection: Selection, workload: Workload) -> None:
+def _is_pushed(item: Series, label: str) -> bool:
+    """Return whether a client chose the label. A Pushgateway keeps the `job` and drops the `instance` of a scrape."""
+    return label == "job" and not item.get("instance")
+
+
+def _select_by_name(selection: Selection, workload: ScaleTarget) -> None:
     name, qualified = (re.compile(build_name_pattern(workload, is_qualified=flag)) for flag in (False, True))
     pod = re.compile(build_pod_name_pattern(workload.target))
     series = selection.series
@@ -324,7 +390,7 @@ def _select_by_name(selection: Selection, workload: Workload) -> None:
         for item in series:
             is_named = name.fullmatch(item.get(label))
             value = item.get(label)
-            is_scoped = _OBJECT_LABEL.search(label) and not qualified.fullmatch(value)
+            is_scoped = _OBJECT_LABEL.search(label) and not qualified.fullmatch(value) and not _is_pushed(item, label)
             if is_scoped and (is_named or pod.fullmatch(value)) and _is_elsewhere(item, label, workload):
                 namesake = _find_namespace_label(item.labels, label)
             elif is_named:
@@ -333,7 +399,7 @@ def _select_by_name(selection: Selection, workload: Workload) -> None:
         _keep_namespace(selection, workload, "", series)
         is_chosen = selection.is_written or selection.namespace_label or selection.given.mentions(namesake)
         if namesake and not is_chosen:
-            raise selection.ask_for(namesake, f"the series belong to a {workload.target.name} in another namespace")
+            raise selection.ask_for(namesake, f"the series name {workload.target.name}, but in another namespace")
         return
     labels = [label for label in found if selection.given.mentions(label)]
     labels = labels or [label for label in found if label not in selection.target_labels] or list(found)
@@ -341,7 +407,7 @@ def _select_by_name(selection: Selection, workload: Workload) -> None:
     if conflicts := [other for other in labels if not set(map(id, found[label])) <= set(map(id, found[other]))]:
         choices = (selection.given.add(match_any(item, list_values(found[item], item))) for item in (label, *conflicts))
         problem = f"both {label} and {conflicts[0]} name the workload, in different series; add a matcher"
-        raise UnresolvedError(problem, (("--metric", choice) for choice in choices))
+        raise UnresolvedError(problem, map(choose_metric, choices))
     matcher = match_any(label, list_values(found[label], label))
     if not selection.given.mentions(label) and selection.keep(matcher):
         selection.foreign.append(f"other workloads, which {format_matchers([matcher])} excludes")

@@ -1,9 +1,10 @@
 """Infer the scrape interval and the type of a series from its samples, and compare two series."""
 
+import math
 import re
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
-from statistics import median_low
+from statistics import mean, median_low
 from typing import Final, Literal, NamedTuple
 
 from controller.tools.resolver.model import Series
@@ -20,6 +21,12 @@ _COUNTER_AGE_S: Final = 20 * 60
 
 _CACHE_S: Final = 60.0
 """The longest delay between two exporters that poll the same source."""
+
+_RECENT_SAMPLES: Final = 13
+_YEAR_S: Final = 365 * 86_400
+_JITTER_MAX: Final = 1.25
+_IN_PROGRESS_NAME: Final = re.compile(r"_(active|in_?flight|in_?progress)_.*count$")
+"""Micrometer declares its timers of unfinished requests as summaries."""
 
 Likeness = Literal["different", "same", "unknown"]
 
@@ -47,6 +54,43 @@ def measure_interval_s(series: Iterable[Series]) -> int:
     return max((max(1, round(median_low(gaps))) for gaps in by_job.values() if gaps), default=0)
 
 
+def measure_longest_interval_s(series: Iterable[Series]) -> int:
+    """Return an interval that most recent gaps between samples do not exceed, or 0 if no series has two samples.
+
+    This follows a new scrape interval quickly, and covers irregular samples, such as those of cAdvisor.
+    """
+    by_job: dict[str, list[float]] = {}
+    for item in series:
+        gaps = (new[0] - old[0] for old, new in pairwise(item.samples[-_RECENT_SAMPLES:]))
+        by_job.setdefault(item.get("job"), []).extend(gaps)
+    intervals_s = [0]
+    for gaps_s in filter(None, by_job.values()):
+        usual_s = median_low(gaps_s)
+        upper_s = sorted(gaps_s)[3 * (len(gaps_s) - 1) // 4]
+        is_irregular = upper_s > _JITTER_MAX * usual_s
+        intervals_s.append(_round_interval_s(upper_s if is_irregular else mean(_near(gaps_s, usual_s))))
+    return max(intervals_s)
+
+
+def measure_jitter_s(series: Iterable[Series], interval_s: int) -> float:
+    """Return the largest deviation of a scrape from its interval, apart from missed scrapes."""
+    gaps_s = (new[0] - old[0] for item in series for old, new in pairwise(item.samples))
+    return max((abs(gap_s - interval_s) for gap_s in _near(gaps_s, interval_s)), default=0)
+
+
+def _near(gaps_s: Iterable[float], usual_s: float) -> list[float]:
+    """Return the gaps without a missed scrape. Their jitter cancels out."""
+    return [gap_s for gap_s in gaps_s if usual_s / 1.5 <= gap_s <= usual_s * 1.5]
+
+
+def _round_interval_s(measured_s: float) -> int:
+    """Round to the interval that was probably configured. A range that is too short would lack a scrape."""
+    multiple_of_five_s = 5 * round(measured_s / 5)
+    if abs(multiple_of_five_s - measured_s) <= 0.05 * measured_s:
+        return multiple_of_five_s
+    return max(1, math.ceil(measured_s - 0.25))
+
+
 def drop_ended(series: Sequence[Series]) -> list[Series]:
     """Return the series that were present at about the time of the newest sample. The others belong to old pods."""
     newest_s = max((item.samples[-1][0] for item in series), default=0)
@@ -65,6 +109,10 @@ def classify(name: str, declared: str, series: Sequence[Series], history: Change
     is_named_counter = bool(COUNTER_NAME.search(name))
     if falls >= _STEPS_MIN and 5 * falls >= rises:  # Restarts are much rarer.
         return SeriesType(is_counter=False, reason="its samples rise and fall")
+    if _IN_PROGRESS_NAME.search(name):
+        return SeriesType(is_counter=False, reason="it counts what is in progress")
+    if series[0].is_histogram:
+        return SeriesType(is_counter=True, reason="the count of a native histogram")
     if declared == "counter":
         return SeriesType(is_counter=True, reason="declared by its exporter")
     # A restart takes a counter back to nearly zero.
@@ -122,6 +170,20 @@ def compare(one: Series, other: Series, *, is_counter: bool) -> Likeness:
     return "same" if not is_counter and len(shared) >= _STEPS_MIN and equal >= 0.8 * len(samples) else "unknown"
 
 
+def count_same_events(one: Series, other: Series) -> bool:
+    """Return whether two counters of one process rose several times, and were equal at every scrape."""
+    if list(one.samples) != list(other.samples):
+        return False
+    return sum(new[1] > old[1] for old, new in pairwise(one.samples)) >= _STEPS_MIN
+
+
+def is_timestamp(name: str, series: Sequence[Series]) -> bool:
+    """Return whether a gauge holds a Unix time, such as the creation time of a counter."""
+    if name.endswith(("_created", "_timestamp_seconds", "_start_time_seconds")):
+        return True
+    return "time" in name and all(abs(item.value - item.samples[-1][0]) < _YEAR_S for item in series)
+
+
 def measure_level(series: Iterable[Series], *, is_counter: bool) -> float:
     """Return the sum of the recent values of gauges, or of the recent rates of counters."""
     total = 0.0
@@ -146,10 +208,4 @@ def has_own_timestamps(series: Sequence[Series], up: Series) -> bool:
 
 
 def _list_times(series: Sequence[Series], up: Series) -> set[float]:
-    source = up.get("job"), up.get("instance")
-    return {at_s for item in series if (item.get("job"), item.get("instance")) == source for at_s, _ in item.samples}
-
-
-def measure_age_s(series: Iterable[Series]) -> float:
-    """Return the longest time that the samples of one series cover."""
-    return max(item.samples[-1][0] - item.samples[0][0] for item in series)
+    return {at_s for item in series if item.source == up.source for at_s, _ in item.samples}

@@ -1,108 +1,135 @@
 """Check a written query against what the resolver infers about its series."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
-from controller.metrics.prometheus.promql.queries import parse_query
-from controller.metrics.prometheus.promql.selectors import Matcher
-from controller.tools.diagnosis.codes import Code
-from controller.tools.resolver.combination import UNSHARED_NAME, is_named_average
+from controller.metrics.options import SourceSettings
+from controller.metrics.prometheus.promql.queries import parse_query, restrict_to_namespace
+from controller.metrics.prometheus.promql.selectors import format_matchers
+from controller.tools.query_shape import QueryShape, SelectorUse
+from controller.tools.resolver.combination import UNSHARED_NAME, UNSHARED_WARNING, infer_target_type
 from controller.tools.resolver.definition import (
-    Definition,
+    DerivedMetric,
+    add_guard,
+    build_matchers,
     build_metric_name,
-    build_rule,
-    explain_rule_need,
-    format_range,
+    explain_value_need,
     get_forced_labels,
-    rename_pod_label,
+    list_origin_matchers,
 )
 from controller.tools.resolver.model import (
+    Choice,
+    Overrides,
     Plan,
+    ScaleTarget,
     Selection,
-    Selector,
+    Series,
+    TargetType,
     UnresolvedError,
-    Workload,
+    choose_metric,
+    choose_query,
     list_labels,
     list_values,
     list_varying,
 )
-from controller.tools.resolver.resolver import Resolver
-from controller.tools.resolver.samples import COUNTER_NAME, SCRAPES_PER_WINDOW, measure_age_s
-from controller.tools.resolver.shape import RATES, Shape, Use
+from controller.tools.resolver.rendering import PlanRenderer, format_range, rename_pod_label
+from controller.tools.resolver.resolver import NoSeriesError, Resolver
+from controller.tools.resolver.samples import COUNTER_NAME, SCRAPES_PER_WINDOW
 
 USES_MAX: Final = 4
-_AGE_KNOWN_S: Final = 300
-"""The resolver reads samples for longer than this, so fewer samples mean a younger series."""
 
 
-class Check(msgspec.Struct):
+class QueryCheck(msgspec.Struct):
     """The result of checking a written query against its series.
 
     Attributes:
         plans: The selectors that have series, each with the plan that the resolver would make for it.
         faults: The reasons that the value is wrong.
-        is_average: Whether a single value is already an average over the pods, or None if that is unknown.
+        warnings: The reasons that the value may be wrong.
+        skipped: The reasons that a selector was not checked.
     """
 
-    shape: Shape
-    plans: list[tuple[Use, Plan]] = []
-    faults: list[tuple[Code, str]] = []
+    shape: QueryShape
+    plans: list[tuple[SelectorUse, Plan]] = []
+    faults: list[str] = []
     warnings: list[str] = []
-    is_average: bool | None = None
+    skipped: list[str] = []
 
     def describe_series(self) -> Iterator[str]:
         """Yield what the query combines."""
         for use, plan in self.plans:
-            selection = plan.selection
-            varying = ", ".join(list_varying(selection.series))
-            kind = ("counter " if plan.is_counter else "gauge ") if plan.is_type_certain else "metric "
-            text = f"{len(selection.series)} series of the {kind}{use.selector.name}"
-            text += " in a sample of the pods" if selection.sampled_from else ""
-            yield text + (varying and f", which differ in {varying}")
+            kind = "counter" if plan.is_counter else "gauge"
+            text = f"series of the {kind if plan.is_type_certain else 'metric'} {use.selector.name}"
+            varying = ", ".join(list_varying(plan.selection.series))
+            yield f"{text}, which differ in {varying}" if varying else f"one {text}"
+
+    def infer_target_type(self) -> TargetType | None:
+        """Return `AverageValue` if the single value is a total, `Value` if it is per pod already, or None."""
+        shape = self.shape
+        plans = [plan for _, plan in self.plans]
+        is_of_own_pods = bool(plans) and all(plan.selection.owner_label for plan in plans)
+        if shape.kind == "ratio" or (shape.kind == "quotient" and is_of_own_pods):
+            return "Value"
+        if shape.kind in ("total", "count", "number"):
+            return "AverageValue"
+        if shape.kind == "average" and len(shape.main_uses) > 1 and not shape.keeps_unit:
+            return "Value"  # A division by the number of pods.
+        if shape.kind in ("quotient", "unknown") or not plans:
+            return None
+        return _infer_from_series(shape, plans[0])
 
 
-async def check_query(resolver: Resolver, workload: Workload, promql: str, *, is_per_pod: bool) -> Check:
+def _infer_from_series(shape: QueryShape, plan: Plan) -> TargetType | None:
+    """Infer the target type of an average, a maximum or a plain series. An average over copies is still a total."""
+    selection = plan.selection
+    if plan.is_average:
+        return "Value"
+    if selection.owner_label and shape.kind != "series":
+        if not selection.may_be_shared:
+            return "Value"
+        return None if shape.kind == "average" else "AverageValue"
+    is_over_copies = set(list_varying(selection.series)) <= set(plan.copy_labels)
+    if shape.kind == "average" and not is_over_copies:
+        return None
+    return infer_target_type(plan)
+
+
+async def check_query(resolver: Resolver, workload: ScaleTarget, promql: str, *, is_per_pod: bool) -> QueryCheck:
     """Check a query as it is sent. Raise PromqlError if it is invalid."""
-    check = Check(Shape(promql))
-    for use in check.shape.main_uses[:USES_MAX]:
+    check = QueryCheck(QueryShape(promql))
+    uses = check.shape.main_uses
+    if len(uses) > USES_MAX:
+        check.skipped.append(f"only the first {USES_MAX} selectors were examined")
+    for use in uses[:USES_MAX]:
         try:
             plan = await resolver.infer(workload, use.selector, is_written=True)
         except UnresolvedError as error:
-            check.warnings.append(f"not checked: {error}")
+            check.skipped.append(str(error))
             continue
         check.plans.append((use, plan))
-        check.faults += _find_faults(check.shape, use, plan, is_per_pod=is_per_pod)
-        if use.find_merge("instance") in ("sum", "avg") or (is_per_pod and plan.selection.pod_label):
-            check.warnings += plan.selection.warnings
-        if use.reads_value and (doubt := plan.selection.type_doubt):
-            check.warnings.append(f"{use.selector.name} needs rate() if it is a counter: {doubt}")
-        if RATES & set(use.functions) and use.range_s < (SCRAPES_PER_WINDOW - 1) * plan.interval_s:
-            needed = format_range(SCRAPES_PER_WINDOW * plan.interval_s)
-            check.warnings.append(f"a late scrape can empty the range; four scrape intervals are {needed}")
-    check.is_average = _is_average(check)
+        check.faults += _find_type_faults(check.shape, use, plan)
+        # Copies cancel out in a ratio, and a quantile over more series can be intended.
+        if check.shape.kind != "ratio":
+            check.faults += _find_double_counts(use, plan)
+            _check_ownership(check, plan, is_per_pod=is_per_pod)
+        check.warnings += _find_doubts(use, plan)
     return check
 
 
-def _find_faults(shape: Shape, use: Use, plan: Plan, *, is_per_pod: bool) -> Iterator[tuple[Code, str]]:
+def _find_type_faults(shape: QueryShape, use: SelectorUse, plan: Plan) -> Iterator[str]:
     name = use.selector.name
-    selection = plan.selection
-    if plan.is_type_certain and plan.is_counter and use.reads_value and not shape.has_offset and shape.keeps_unit:
-        yield Code.PROMETHEUS_RAW_COUNTER, f"it reads the counter {name} without rate(), so the value only grows"
+    if not plan.is_type_certain:
+        return
+    if plan.is_counter and use.reads_value and shape.keeps_unit and not shape.has_offset:
+        yield f"it reads the counter {name} without rate(), so the value only grows"
     # Some exporters declare their counters as gauges.
-    is_gauge = plan.is_type_certain and not plan.is_counter and not _may_be_counter(selection)
-    if is_gauge and RATES.intersection(use.functions[:1]):
-        yield Code.PROMETHEUS_RATE_OF_GAUGE, f"it applies {use.functions[0]}() to the gauge {name}"
-    if shape.kind == "ratio":
-        return  # Copies cancel out, and a quantile over more series can be intended.
-    if copies := [label for label in plan.copy_labels if use.find_merge(label) == "sum"]:
-        yield Code.METRIC_COUNTED_TWICE, f"it adds up copies of {name} that differ in the label {', '.join(copies)}"
-    if use.find_merge("") == "sum":
-        yield from ((Code.METRIC_COUNTED_TWICE, f"it also counts {reason}") for reason in selection.doubled)
-    if not is_per_pod or not selection.pod_label:
-        yield from ((Code.PROMETHEUS_FOREIGN_SERIES, f"it also counts {reason}") for reason in selection.foreign)
+    is_gauge = not plan.is_counter and not _may_be_counter(plan.selection)
+    if is_gauge and replace(use, functions=use.functions[:1]).is_rate:
+        yield f"it applies {use.functions[0]}() to the gauge {name}"
 
 
 def _may_be_counter(selection: Selection) -> bool:
@@ -110,89 +137,179 @@ def _may_be_counter(selection: Selection) -> bool:
     return min(steps, default=0) >= 0 and (any(steps) or bool(COUNTER_NAME.search(selection.given.name)))
 
 
-def _is_average(check: Check) -> bool | None:
-    """Return whether the single value of a query is per pod already. An average over copies is still a total."""
-    kind = check.shape.kind
-    plans = [plan for _, plan in check.plans]
-    if kind in ("ratio", "total", "count", "number", "unknown"):
-        return {"ratio": True, "unknown": None}.get(kind, False)
-    if len(check.shape.main_uses) > 1 and kind == "average" and not check.shape.keeps_unit:
-        return True  # A division by the number of pods.
-    if not plans:
-        return None
-    selection = plans[0].selection
-    if not plans[0].is_counter and is_named_average(selection):
-        return True
-    if selection.owner_label and kind != "series":
-        # The pods may also all report one shared queue. Its maximum is a total.
-        return None if selection.may_be_shared and kind == "average" else not selection.may_be_shared
-    if kind != "average" or set(list_varying(selection.series)) <= set(plans[0].copy_labels):
-        return False
-    return None
+def _find_double_counts(use: SelectorUse, plan: Plan) -> Iterator[str]:
+    name = use.selector.name
+    selection = plan.selection
+    if copies := [label for label in plan.copy_labels if use.find_merge(label) == "sum"]:
+        yield f"it adds up copies of {name} that differ in the label {', '.join(copies)}"
+    if repeated := [label for label in selection.repeated_labels if use.find_merge(label) == "sum"]:
+        yield f"it counts the same events once for each value of {', '.join(repeated)}"
+    if use.find_merge("") == "sum":
+        yield from (f"it also counts {reason}" for reason in selection.doubled)
 
 
-async def define_query(resolver: Resolver, workload: Workload, promql: str) -> Definition:
+def _check_ownership(check: QueryCheck, plan: Plan, *, is_per_pod: bool) -> None:
+    """Report series that are not the workload's load. A Pods metric ignores other pods by itself."""
+    selection = plan.selection
+    if is_per_pod and selection.pod_label:
+        return
+    reasons = [f"it also counts {reason}" for reason in selection.foreign]
+    # A worker may well drain other queues than the one that has its name.
+    if plan.is_counter or selection.owner_label:
+        check.faults += reasons
+    else:
+        check.warnings += reasons
+    if selection.deleted_pods and not plan.is_counter:
+        check.faults.append(f"it also counts deleted pods, such as {selection.deleted_pods[0]}")
+
+
+def _find_doubts(use: SelectorUse, plan: Plan) -> Iterator[str]:
+    selection = plan.selection
+    yield from selection.warnings
+    if selection.sharing_doubt and use.find_merge(selection.owner_label) in ("sum", "avg"):
+        yield selection.sharing_doubt
+    if selection.copy_doubt and use.find_merge("instance") == "sum" and not plan.is_counter:
+        yield selection.copy_doubt
+    if selection.type_doubt and use.reads_value:
+        yield f"{use.selector.name} needs rate() if it is a counter: {selection.type_doubt}"
+    if use.is_rate and use.range_s < (SCRAPES_PER_WINDOW - 1) * plan.interval_s:
+        needed = format_range(SCRAPES_PER_WINDOW * plan.interval_s)
+        yield f"a late scrape can empty the range; four scrape intervals are {needed}"
+
+
+async def define_query(resolver: Resolver, workload: ScaleTarget, promql: str, overrides: Overrides) -> DerivedMetric:
     """Turn a written query into a metric. Raise UnresolvedError if it has a fault, or PromqlError if it is invalid."""
-    shape = Shape(promql)
-    forced = get_forced_labels(workload, resolver.settings)
-    local = [Matcher(label, "=", value) for label, value in forced.items()]
-    existing = [use.selector for use in shape.uses if await resolver.exists(use.selector)]
-    if not any(use.selector in existing for use in shape.main_uses):
-        if not shape.main_uses:
-            raise UnresolvedError("the query reads no series by name")
-        await resolver.infer(workload, shape.main_uses[0].selector)  # Explains the absence.
-    is_local = all([await resolver.exists(selector.add(*local)) for selector in existing])
-    sent = parse_query(promql, tuple(forced.items())).text if is_local else promql
+    shape = QueryShape(promql)
+    settings = resolver.settings
+    forced = get_forced_labels(workload.namespace, settings)
+    is_local = await _is_local(resolver, shape, forced)
+    sent = parse_query(promql, tuple(forced.items()) if is_local else settings.query_policy.matchers).text
+
     result = await resolver.fetch(sent)
-    pods = {pod.name for pod in workload.pods}
-    labels = [label for label in list_labels(result) if pods.intersection(list_values(result, label))]
-    pod_label = min(labels, key=lambda label: label != "pod", default="")
-    check = await check_query(resolver, workload, sent, is_per_pod=bool(pod_label))
-    if check.faults:
-        written = [use.selector for use in shape.main_uses] if shape.keeps_unit else []
-        problem = f"the query would give a wrong value: {'; '.join(text for _, text in check.faults)}"
-        raise UnresolvedError(problem, (("--metric", selector) for selector in written))
-    if not pod_label and len(result) > 1:
+    pod_label = _find_pod_label(result, workload)
+    is_per_pod = bool(pod_label)
+    check = await check_query(resolver, workload, sent, is_per_pod=is_per_pod)
+    if not is_per_pod and len(result) > 1:
         problem = f"the query returns {len(result)} series that differ in {', '.join(list_varying(result))}"
         raise UnresolvedError(f"{problem}; aggregate them, or add a matcher")
-    if not pod_label and result and check.is_average is None:
-        raise UnresolvedError(
-            "cannot tell whether the query returns a total or a value per pod; "
-            "use sum() for a total, max() for copies of a total, or `by (pod)` for the pods' own values"
-        )
-    evidence = [f"it reads {text}" for text in check.describe_series()]
-    warnings = check.warnings
-    for use, plan in check.plans:
-        age_s = measure_age_s(plan.selection.series) + 2 * plan.interval_s
-        if RATES & set(use.functions) and age_s < min(use.range_s, _AGE_KNOWN_S):
-            evidence.append(f"{use.selector.name} is younger than the range, so the rate is still too low")
-    if not pod_label:
-        evidence.append(
-            f"it returns {'a value per pod' if check.is_average else 'a total, which is divided by the replicas'}"
-        )
-    if shape.kind == "ratio" or any(
-        UNSHARED_NAME.search(use.selector.name) and use.reads_value for use in shape.main_uses
-    ):
-        warnings.append("this kind of metric often does not fall with more pods, so the HPA may run to --max")
-    first = shape.main_uses[0]
-    reason = explain_rule_need(resolver.settings, {} if is_local else forced)
-    prefix = (workload.namespace, workload.target.name) if reason else (workload.target.name,)
-    name = build_metric_name(first.selector.name, is_rate="rate" in first.functions and shape.keeps_unit, prefix=prefix)
-    query = rename_pod_label(promql, pod_label) if pod_label else promql
-    definition = Definition(
-        name,
-        query,
-        bool(pod_label),
-        bool(check.is_average),
-        evidence=tuple(evidence),
-        warnings=tuple(dict.fromkeys(warnings)),
+    if check.faults:
+        problem = f"the query would give a wrong value: {'; '.join(check.faults)}"
+        raise UnresolvedError(problem, _offer_derivation(shape))
+
+    plans = [plan for _, plan in check.plans]
+    guarded_plans = [replace(plan, targets=None) for plan in plans] if is_per_pod else plans
+    value_reason = explain_value_need(guarded_plans, workload.namespace, settings)
+    if not is_local:
+        value_reason = f"an annotation can read only series with {format_matchers(build_matchers(forced))}"
+        _require_origin(promql, plans)
+
+    metric = DerivedMetric(
+        _name_query(shape, workload),
+        rename_pod_label(promql, pod_label) if is_per_pod else promql,
+        is_per_pod,
+        "AverageValue" if is_per_pod else overrides.target_type or check.infer_target_type(),
+        value_reason=value_reason,
+        plans=tuple(plans),
+        evidence=tuple(f"it reads {text}" for text in check.describe_series()),
+        warnings=tuple(dict.fromkeys(_list_warnings(check, is_per_pod=is_per_pod))),
     )
-    if not reason:
-        return definition
-    # The rule's own series must have the label that it maps to pods.
-    series = next(
-        (use.selector for use, plan in check.plans if plan.selection.pod_label == pod_label),
-        Selector(first.selector.name),
+    if value_reason and is_local:
+        metric = replace(metric, query=rename_pod_label(sent, pod_label) if is_per_pod else sent)
+    if not is_per_pod:
+        implied = [] if value_reason else build_matchers(forced)
+        sources = [(plan, PlanRenderer(plan, implied=implied), use.range_s) for use, plan in check.plans]
+        metric = add_guard(metric, sources)
+    if shape.has_unchecked_zero and not metric.guard:
+        problem = "the part after `or` would read as no load while monitoring fails, and no guard can prevent that"
+        raise UnresolvedError(f"{problem}; remove it", _offer_derivation(shape))
+    return metric
+
+
+def force_query(workload: ScaleTarget, promql: str, target_type: TargetType, settings: SourceSettings) -> DerivedMetric:
+    """Use a query as written, without Prometheus. Raise PromqlError if the controller would reject it."""
+    shape = QueryShape(promql)
+    forced = get_forced_labels(workload.namespace, settings)
+    label = settings.query_policy.namespace_label
+    names_other_namespace = any(
+        (matcher.label, matcher.operator) == (label, "=") and matcher.value != workload.namespace
+        for use in shape.uses
+        for matcher in use.selector.matchers
     )
-    rule = build_rule(series.name, "", pod_label)
-    return msgspec.structs.replace(definition, query=sent, rule=rule, rule_reason=reason, is_public=True)
+    confined = restrict_to_namespace(promql, workload.namespace, settings.query_policy).text
+    value_reason = explain_value_need([], workload.namespace, settings)
+    if names_other_namespace:
+        value_reason = f"an annotation can read only series with {format_matchers(build_matchers(forced))}"
+    elif value_reason:
+        promql = confined
+
+    is_per_pod = shape.is_grouped_by_pod and target_type == "AverageValue"
+    reading = "a value for each pod, because it is grouped by pod" if is_per_pod else "one value for the workload"
+    return DerivedMetric(
+        _name_query(shape, workload),
+        promql,
+        is_per_pod,
+        target_type,
+        value_reason=value_reason,
+        evidence=(f"the query was not run; it is taken to return {reading}",),
+        warnings=("no guard was added, so incomplete data can cause a scale-down",),
+    )
+
+
+async def _is_local(resolver: Resolver, shape: QueryShape, forced: dict[str, str]) -> bool:
+    """Return whether an annotation can read every series of a query. Raise UnresolvedError if it has no series."""
+    if not shape.main_uses:
+        raise UnresolvedError("the query reads no series by name")
+    existing = [use.selector for use in shape.uses if await resolver.exists(use.selector)]
+    if not any(use.selector in existing for use in shape.main_uses):
+        raise NoSeriesError(shape.main_uses[0].selector)
+    matchers = build_matchers(forced)
+    return all([await resolver.exists(selector.add(*matchers)) for selector in existing])
+
+
+def _find_pod_label(result: Sequence[Series], workload: ScaleTarget) -> str:
+    pods = {pod.name for pod in workload.pods}
+    labels = [label for label in list_labels(result) if pods.intersection(list_values(result, label))]
+    return min(labels, key=lambda label: label != "pod", default="")
+
+
+def _offer_derivation(shape: QueryShape) -> list[Choice]:
+    """Offer to derive a query from the series, if the result would have the same unit."""
+    if len(shape.main_uses) == 1 and shape.keeps_unit:
+        return [choose_metric(shape.main_uses[0].selector)]
+    return []
+
+
+def _require_origin(promql: str, plans: Sequence[Plan]) -> None:
+    """Raise UnresolvedError unless a query that the controller does not confine names where its series come from."""
+    written = [replace(plan, selection=replace(plan.selection, matchers=[])) for plan in plans]
+    missing = {tuple(list_origin_matchers(plan)) for plan in written}
+    if not any(missing):
+        return
+    matchers = max(missing, key=len)
+    problem = (
+        "any tenant could steer this query with series of the same name, because it does not say where they are "
+        f"scraped; add {format_matchers(matchers)}"
+    )
+    is_uniform = len(missing) == 1 and all(matcher.operator == "=" for matcher in matchers)
+    if not is_uniform:
+        raise UnresolvedError(problem)
+    pinned = parse_query(promql, tuple((matcher.label, matcher.value) for matcher in matchers)).text
+    raise UnresolvedError(problem, [choose_query(pinned)])
+
+
+def _name_query(shape: QueryShape, workload: ScaleTarget) -> str:
+    first = shape.main_uses[0] if shape.main_uses else SelectorUse()
+    is_rate = "rate" in first.functions and shape.keeps_unit
+    return build_metric_name(first.selector.name, is_rate=is_rate, prefix=workload.target.name)
+
+
+def _list_warnings(check: QueryCheck, *, is_per_pod: bool) -> Iterator[str]:
+    shape = check.shape
+    yield from check.warnings
+    yield from (f"not checked: {reason}" for reason in check.skipped)
+    is_unshared = any(UNSHARED_NAME.search(use.selector.name) and use.reads_value for use in shape.main_uses)
+    if shape.kind == "ratio" or is_unshared:
+        yield UNSHARED_WARNING
+    has_rate = any(use.is_rate for use in shape.main_uses)
+    if is_per_pod and has_rate and not any(use.counts_scrapes for use in shape.uses):
+        yield "rate() is too low for a moment after a gap in monitoring; --metric derives a query that skips such pods"

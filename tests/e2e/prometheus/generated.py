@@ -1,4 +1,4 @@
-"""Create an HPA for each generated scene, break it, and repair it with `doctor`. Commands are applied as printed."""
+"""Create an HPA for each generated scene, restart Prometheus, then break the HPA and repair it as printed."""
 
 from __future__ import annotations
 
@@ -6,9 +6,7 @@ import asyncio
 import json
 import random
 import re
-import shlex
-import textwrap
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -17,22 +15,22 @@ import yaml
 from controller.api import quantity
 from controller.api.annotations import ANNOTATION
 from tests.e2e.prometheus.layouts import TARGET, Scene, World, generate_scenes
+from tests.e2e.prometheus.printed import Queries, needs_administrator, read_fix, run_create
 from tests.e2e.prometheus.programs import Prometheus
-from tests.support.cli import Result, run_cli
+from tests.support.cli import run_cli
 from tests.support.cluster import autoscalers
 from tests.support.cluster.aggregation import METRICS_VERSIONS, register_metrics_apis
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE
 from tests.support.cluster.namespaces import create_namespace
-from tests.support.cluster.programs import find_program
-from tests.support.cluster.server_process import reserve_port, run_process
+from tests.support.cluster.server_process import reserve_port
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import STATEFUL_SET
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
     from pathlib import Path
 
 # A total dips until Prometheus has discovered a new pod, which takes up to five seconds.
@@ -41,15 +39,15 @@ _TIMING_FLAGS = (
     "--horizontal-pod-autoscaler-downscale-stabilization=15s",
 )
 _SCRAPES_NEEDED = 12
-_RESCALES_MAX = 4
+_OUTAGE_S = 20
+_LINKS = ("metric", "value")
 
 
 def list_breakages(query: str, metric: dict[str, Any]) -> Iterator[tuple[str, str, dict[str, Any]]]:
     """Yield the ways in which users get a working query or metric wrong, each with the broken query and metric."""
     edits = {
         "no rate": (r"rate\((.*?)\[\w+\]\)", r"\1"),
-        "range shorter than a scrape": (r"\[\w+\](?!.* or )", "[500ms]"),
-        "copies added up": (r"max without \(", "sum without ("),
+        "range shorter than a scrape": (r"(rate\(.*?)\[\w+\]", r"\1[500ms]"),
         "totals added to their parts": (r',?container!=""', ""),
         "mistyped queue": ('"orders"', '"order"'),
         "label of another layout": (r"(app\w+:?\w+)\{(?=[^}])", r'\1{kubernetes_name="web",'),
@@ -57,14 +55,11 @@ def list_breakages(query: str, metric: dict[str, Any]) -> Iterator[tuple[str, st
     for name, (pattern, replacement) in edits.items():
         if (broken := re.sub(pattern, replacement, query, count=1).replace("{,", "{")) != query:
             yield name, broken, metric
-    if metric["type"] == "External":
+    if metric["type"] == "External" and "rate(" in query:
         target = {"type": "Value", "value": str(TARGET)}
-        if "rate(" in query:
-            yield "total with a Value target", query, metric | {"external": metric["external"] | {"target": target}}
-    else:
-        # The fallback can be inside label_replace(), whose other arguments must stay.
-        main = re.sub(r' or .*?(?=, "|$)', "", query, count=1)
-        yield "aggregated by another label", re.sub(r"sum by \(\w+\)", "sum by (job)", main), metric
+        yield "total with a Value target", query, metric | {"external": metric["external"] | {"target": target}}
+    if metric["type"] == "Pods":
+        yield "aggregated by another label", re.sub(r"sum by \((\w+), job", "sum by (job", query), metric
 
 
 class Run:
@@ -77,18 +72,18 @@ class Run:
     def __init__(self, plane: ControlPlane, directory: Path, stack: AsyncExitStack, *, is_built_in: bool) -> None:
         self._plane, self._directory, self._is_built_in = plane, directory, is_built_in
         self._controller = stack.push_async_exit(AsyncExitStack())
-        self._rules: dict[str, Any] = {"default": False, "custom": [], "external": []}
+        self._queries: Queries = {}
         self._port = 0
         self._address, self._starts = "", 0
         self.prometheus_url = ""
         self.refused: dict[str, str] = {}
 
     async def restart_controller(self) -> None:
-        """Start the controller with the current rules, as `helm upgrade` does."""
+        """Start the controller with the current chart values, as `helm upgrade` does."""
         await self._controller.aclose()
-        (path := self._directory / "rules.yaml").write_text(f"# Helm value: rules\n{yaml.safe_dump(self._rules)}")
-        flags = [*_TIMING_FLAGS, *(f"--metrics-source={family}=prometheus" for family in ("custom", "external"))]
-        flags += f"--prometheus-url={self.prometheus_url}", f"--prometheus-rules={path}", "--metrics-relist-interval=2s"
+        path = self._directory / "queries.json"
+        path.write_text(json.dumps(self._queries))
+        flags = [*_TIMING_FLAGS, f"--prometheus-url={self.prometheus_url}", f"--prometheus-queries={path}"]
         if self._is_built_in:
             if not self._port:
                 with reserve_port() as holder:
@@ -106,34 +101,30 @@ class Run:
                 self._plane.admin, self._port, self._plane.files.authority, METRICS_VERSIONS[1:]
             )
 
-    async def run_command(self, *arguments: str) -> Result:
-        flags = f"--kubeconfig={self._plane.admin_kubeconfig}", f"--introspection-address={self._address}"
-        return await asyncio.to_thread(run_cli, *arguments, *flags)
+    @property
+    def _flags(self) -> tuple[str, str]:
+        return f"--kubeconfig={self._plane.admin_kubeconfig}", f"--introspection-address={self._address}"
 
-    async def create(self, scene: Scene) -> bool:
-        """Run `create`. Return whether it printed a rule, which is then added."""
-        flags = "statefulset/web", f"--namespace={scene.namespace}", f"--target={TARGET}", "--max=12"
-        result = await self.run_command("create", *flags, f"--metric={scene.name}")
-        if choice := re.search(r"^  (--metric .*\"orders\".*)$", result.errors, re.MULTILINE):
-            result = await self.run_command("create", *flags, *shlex.split(choice[1]))  # Only the user knows the queue.
-        print(f"--- {scene.layout} {scene.copy} {scene.is_gappy=} {scene.is_crowded=}\n{result.output}{result.errors}")  # noqa: T201
-        printed = result.output.partition("Rule:")[2].partition("Access:")[0]
-        snippet = textwrap.dedent("".join(printed.partition("    helm ")[1:]))
-        if result.code and not snippet:
-            assert result.code == 1, result
-            self.refused[scene.namespace] = result.errors
-        await self.apply(snippet)
-        return bool(snippet)
+    async def create_all(self, commands: Mapping[str, Sequence[str]]) -> None:
+        """Run `create` for each namespace, add the queries that it prints, and run it again for those."""
+        waiting = []
+        for namespace, arguments in commands.items():
+            result = await run_create(arguments, self._flags, self._queries)
+            if needs_administrator(result):
+                waiting.append(arguments)
+            elif result.code:
+                assert result.code == 1, result
+                self.refused[namespace] = result.errors
+        if waiting:
+            await self.restart_controller()
+        for arguments in waiting:
+            result = await run_create(arguments, self._flags, self._queries)
+            assert result.code == 0, result
 
-    async def apply(self, snippet: str) -> None:
-        """Add a snippet's rule to the values, and run its kubectl commands."""
-        lines = snippet.splitlines()
-        values = yaml.safe_load("\n".join(line for line in lines if not line.startswith(("helm ", "kubectl ")))) or {}
-        for family, rules in values.get("rules", {}).items():
-            self._rules[family] += rules
-        for line in lines:
-            if line.startswith("kubectl "):
-                (await run_process(find_program("kubectl"), *shlex.split(line)[1:])).checked_output()
+    async def list_rescales(self, scenes: Sequence[Scene]) -> list[str | None]:
+        """Return the time of each HPA's last rescale."""
+        hpas = [await self._plane.admin.get(autoscalers.path(scene.namespace, "web")) for scene in scenes]
+        return [hpa["status"].get("lastScaleTime") for hpa in hpas]
 
     async def wait_for_counts(self, scenes: Sequence[Scene]) -> None:
         """Wait until every HPA has the right count, and reads the true load per pod at that count."""
@@ -163,35 +154,44 @@ class Run:
             raise AssertionError(wrong) from None
 
     async def break_metric(self, scene: Scene, rng: random.Random) -> str:
-        """Break a scene's HPA or rule in one way, and return its description."""
+        """Break a scene's HPA or chart value in one way, and return its description."""
         path = autoscalers.path(scene.namespace, "web")
         hpa = await self._plane.admin.get(path)
-        [metric] = hpa["spec"]["metrics"]
+        metric, *guards = hpa["spec"]["metrics"]
         name = metric[metric["type"].lower()]["metric"]["name"]
-        rule = next(
-            (item for item in self._rules["custom"] + self._rules["external"] if item["name"]["as"] == name), None
-        )
-        query = rule["metricsQuery"] if rule else yaml.safe_load(hpa["metadata"]["annotations"][ANNOTATION])[name]
-        kind, query, metric = rng.choice(list(list_breakages(query, metric)))
-        patch: dict[str, Any] = {"spec": {"metrics": [metric]}}
-        if rule:
-            rule["metricsQuery"] = query
-        else:
-            patch["metadata"] = {"annotations": {ANNOTATION: json.dumps({name: query})}}
+        annotation = hpa["metadata"].get("annotations", {}).get(ANNOTATION)
+        queries = yaml.safe_load(annotation) if annotation else self._queries[scene.namespace]
+        kind, queries[name], metric = rng.choice(list(list_breakages(queries[name], metric)))
+        patch: dict[str, Any] = {"spec": {"metrics": [metric, *guards]}}
+        if annotation:
+            patch["metadata"] = {"annotations": {ANNOTATION: json.dumps(queries)}}
         await self._plane.admin.patch(path, patch)
-        return f"{kind}: {query}"
+        return f"{kind}: {queries[name]}"
 
-    async def diagnose(self, scene: Scene) -> list[dict[str, Any]]:
-        """Return the problems that `doctor` finds with a scene's metric or its value."""
-        command = "doctor", f"--namespace={scene.namespace}", "--output=json"
-        result = await self.run_command(*command)
-        # A broken query can rescale the target several times. Only the printed advice justifies another attempt.
-        for _ in range(_RESCALES_MAX):
-            if advice := re.search(r"has just scaled, try again in (\d+)s", result.output):
-                await asyncio.sleep(int(advice[1]))
-                result = await self.run_command(*command)
-        findings = json.loads(result.output)["findings"]
-        return [item for item in findings if item["severity"] == "problem" and item["link"] in ("metric", "value")]
+    async def diagnose(self, scene: Scene, *, needs_fix: bool) -> list[dict[str, Any]]:
+        """Return the problems with a scene's metric or its value, once `doctor` has a fix or finds none."""
+        problems: list[dict[str, Any]] = []
+
+        # While pods come and go, a target can be down or a series can lack its pod, which `doctor` rightly reports.
+        async def has_settled() -> bool:
+            command = "doctor", f"--namespace={scene.namespace}", "--output=json"
+            findings = json.loads((await asyncio.to_thread(run_cli, *command, *self._flags)).output)["findings"]
+            problems[:] = (item for item in findings if item["severity"] == "problem" and item["link"] in _LINKS)
+            return any(item["snippet"] for item in problems) if needs_fix else not problems
+
+        with suppress(TimeoutError):
+            await wait_until(has_settled, "the diagnosis", timeout_s=60, poll_s=3)
+        return problems
+
+
+async def restart_prometheus(prometheus: Prometheus) -> None:
+    """Stop Prometheus for longer than the stabilization window, and wait until every guard can have opened."""
+    await prometheus.process.stop()
+    await asyncio.sleep(_OUTAGE_S)
+    await prometheus.start_process()
+    enough = f"min(count_over_time(up[{_OUTAGE_S + 10}s])) >= {_SCRAPES_NEEDED}"
+    await asyncio.sleep(10)
+    await wait_until(lambda: prometheus.query(enough), "enough samples", timeout_s=120, poll_s=1)
 
 
 async def check_scenes(directory: Path, seed: int, count: int, *, is_built_in: bool) -> dict[str, str]:
@@ -226,28 +226,31 @@ async def check_scenes(directory: Path, seed: int, count: int, *, is_built_in: b
         enough = f"min(count_over_time(up[5m])) >= {_SCRAPES_NEEDED}"
         await wait_until(lambda: prometheus.query(enough), "enough samples", timeout_s=120, poll_s=1)
 
-        waiting = [scene for scene in scenes if await run.create(scene)]
-        await run.restart_controller()
-        for scene in waiting:
-            assert not await run.create(scene), "the installed rule was not recognized"
+        flags = "create", "statefulset/web", f"--target={TARGET}", "--max=12", "--yes"
+        await run.create_all(
+            {scene.namespace: (*flags, f"--namespace={scene.namespace}", f"--metric={scene.name}") for scene in scenes}
+        )
         scenes = [scene for scene in scenes if scene.namespace not in run.refused]
         await run.wait_for_counts(scenes)
         for scene in scenes:
-            assert not await run.diagnose(scene), scene
+            assert not await run.diagnose(scene, needs_fix=False), scene
+
+        rescales = await run.list_rescales(scenes)
+        await restart_prometheus(prometheus)
+        await run.wait_for_counts(scenes)
+        assert await run.list_rescales(scenes) == rescales
 
         rng = random.Random(seed)  # noqa: S311
         breakages = [await run.break_metric(scene, rng) for scene in scenes]
         await run.restart_controller()
-        unfixed: list[tuple[str, str]] = []
+        fixes = {}
         for scene, breakage in zip(scenes, breakages, strict=True):
-            problems = await run.diagnose(scene)
-            texts = (item[key] for item in problems for key in ("code", "text", "remedy", "snippet"))
-            print(f"--- {scene.layout}: {breakage}", *texts, sep="\n")  # noqa: T201
+            problems = await run.diagnose(scene, needs_fix=True)
             snippets = [item["snippet"] for item in problems if item["snippet"]]
-            unfixed += [] if snippets else [(scene.layout, breakage)]
-            await run.apply("".join(snippets[:1]))
+            assert snippets, (scene.layout, breakage, problems)
+            fixes[scene.namespace] = read_fix(snippets[0])
+        await run.create_all(fixes)
+        for scene in scenes:
             scene.replicas = 3 + (scene.replicas + 1) % 3  # A count that only stayed where it was proves nothing.
-        assert not unfixed, unfixed
-        await run.restart_controller()
         await run.wait_for_counts(scenes)
         return run.refused

@@ -184,11 +184,10 @@ def _export_mesh(members: list[Member]) -> Iterator[Export]:
 def _export_queue(*, replicas: int, is_local: bool) -> Callable[[list[Member]], Iterator[Export]]:
     def export(members: list[Member]) -> Iterator[Export]:
         own, total = members[-2].namespace, sum(item.load for item in members[:-2])
-        wobble = 1 + 0.01 * (int(asyncio.get_running_loop().time()) // 4 % 4)
         for index in range(replicas):
             target = {"job": "queues", "instance": f"10.5.0.{index}:9308"}
             target |= {"namespace": own, "pod": f"exporter-{index}"} if is_local else {}
-            yield Export(target, {"queue": "orders"}, total * wobble)
+            yield Export(target, {"queue": "orders"}, total)
             yield Export(target, {"queue": "mail"}, NOISE)
 
     return export
@@ -300,6 +299,8 @@ class World:
                 + "}"
             )
             value = export.load
+            if "queue" in scene.layout:  # Copies are recognized by changing in step.
+                value *= 1 + 0.01 * (int(now_s) // 4 % 4)
             if scene.is_counter and not export.name:
                 key = export.target["instance"] + series  # Both scrapes of a target read the same counter.
                 total, since_s = self._counters.get(key, (0.0, now_s))

@@ -17,11 +17,16 @@ _BODY_BYTES_MAX = 16 * 1024 * 1024
 
 
 class PinningProxy:
-    """A proxy at `url` that sets each query's time to `moment_s`, in Unix seconds."""
+    """A proxy at `url` that sets each query's time to `moment_s`, in Unix seconds.
+
+    Attributes:
+        types: The metadata to serve, by series name. Prometheus has it only for targets that it scrapes.
+    """
 
     def __init__(self, upstream: str, moment_s: float) -> None:
         self.moment_s = moment_s
         self.url = ""
+        self.types: dict[str, str] = {}
         self._upstream = upstream
         self._session = aiohttp.ClientSession()
 
@@ -37,6 +42,10 @@ class PinningProxy:
 
     async def _forward(self, request: web.Request) -> web.Response:
         params = {name: str(value) for name, value in (*request.query.items(), *(await request.post()).items())}
+        if request.path.endswith("/metadata"):
+            name = params["metric"]
+            data = {name: [{"type": self.types[name]}]} if name in self.types else {}
+            return web.json_response({"status": "success", "data": data})
         if request.path.endswith("/query"):
             params["time"] = f"{self.moment_s:.3f}"
         url = self._upstream + request.path

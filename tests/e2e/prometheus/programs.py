@@ -17,7 +17,7 @@ from tests.support.cluster.server_process import ServerProcess, reserve_port
 from tests.support.cluster.waiting import wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping
+    from collections.abc import AsyncIterator, Mapping, Sequence
     from pathlib import Path
 
     from tests.support.cluster.control_plane import ControlPlane
@@ -53,7 +53,7 @@ class Prometheus:
     @classmethod
     @asynccontextmanager
     async def start(
-        cls, directory: Path, log: Path, configuration: str = "", *, major_version: int = 3
+        cls, directory: Path, log: Path, configuration: str = "", *, major_version: int = 3, flags: Sequence[str] = ()
     ) -> AsyncIterator[Prometheus]:
         """Start Prometheus 2 or 3 on the directory's `data` TSDB. `configuration` is the content of prometheus.yml."""
         (directory / "prometheus.yml").write_text(configuration)
@@ -65,6 +65,7 @@ class Prometheus:
             f"--storage.tsdb.path={directory / 'data'}",
             f"--web.listen-address=127.0.0.1:{port}",
             "--log.level=warn",
+            *flags,
         ]
         found = cls(ServerProcess("prometheus", command, log), f"http://127.0.0.1:{port}")
         try:

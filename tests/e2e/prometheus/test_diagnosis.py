@@ -14,6 +14,7 @@ import pytest_asyncio
 import yaml
 
 from tests.e2e.prometheus.exporter import Exporter
+from tests.e2e.prometheus.printed import Queries, read_fix, run_create
 from tests.e2e.prometheus.programs import Prometheus, adapter
 from tests.support.cluster import autoscalers
 from tests.support.cluster.aggregation import register_metrics_apis
@@ -89,7 +90,7 @@ CASES = {
     "job": Case(
         (f'{{{OWN},job="shop"}} 30',),
         "metric prometheus-no-data",
-        'no series matches job="shops"; an existing series is job{',
+        'has job="shops"; the label job holds "shop"',
         4,
         {"metricsQuery": SUM.replace(">>}", '>>,job="shops"}')},
     ),
@@ -102,11 +103,11 @@ CASES = {
         4,
         {"metricsQuery": "sum(irate(<<.Series>>{<<.LabelMatchers>>}[1s])) by (<<.GroupBy>>)"},
     ),
-    "waited": Case((f"{{{OWN}}} 5000",), "value prometheus-raw-counter", "without rate()", 1),
+    "waited": Case((f"{{{OWN}}} 5000",), "value prometheus-wrong-value", "without rate()", 1),
     "negative": Case(('{namespace="NS"} -1',), "value negative-metric", "has a negative value", None, is_external=True),
     "twice": Case(
         ('{namespace="NS",job="pods"} 20', '{namespace="NS",job="services"} 20'),
-        "value metric-counted-twice",
+        "value prometheus-wrong-value",
         "differ in the label job",
         2,
         is_external=True,
@@ -114,7 +115,7 @@ CASES = {
     "memory": Case((f"{{{OWN}}} 4e7", f'{{{OWN},container="app"}} 4e7'), "value metric-counted-twice", "total", None),
     "average": Case(
         (f"{{{OWN}}} 17",),
-        "value prometheus-target-type",
+        "value prometheus-wrong-value",
         "divides it by the replicas again",
         4,
         {"metricsQuery": TOTAL.replace("sum", "avg")},
@@ -123,13 +124,13 @@ CASES = {
     "doubled": Case(
         ('{kubernetes_namespace="NS",kubernetes_pod_name="POD"} 30',),
         "metric prometheus-no-rule",
-        "the label kubernetes_pod_name holds the workload's pods",
-        4,
+        "kubernetes_pod_name",
+        None,
         {"metricsQuery": f"2 * {SUM}"},
     ),
     "lag": Case(
         ('{namespace="NS",pod="exporter-0",topic="orders"} 30',),
-        "metric prometheus-pods-missing",
+        "metric prometheus-no-data",
         "needs an External metric",
         3,
         {"metricsQuery": 'avg_over_time(lag{topic="orders"}[10m])'},
@@ -164,15 +165,16 @@ def build_rules() -> dict[str, Any]:
     return rules
 
 
-async def apply_fix(rules: dict[str, Any], finding: dict[str, Any]) -> None:
-    """Add the snippet's rule, and run its kubectl commands."""
-    lines = finding["snippet"].splitlines()
-    values = yaml.safe_load("\n".join(line for line in lines if not line.startswith(("helm ", "kubectl ")))) or {}
-    for key, added in values.get("rules", {}).items():
-        rules[key] += added
-    for line in lines:
-        if line.startswith("kubectl "):
-            (await run_process(find_program("kubectl"), *shlex.split(line)[1:])).checked_output()
+def check_findings(problems: list[dict[str, Any]]) -> dict[str, list[str]]:
+    """Check the first finding about each case, and return the arguments of the printed fixes."""
+    first = {item["about"].partition("/")[2]: item for item in reversed(problems)}
+    print(*(f"{name}: {item['text']} | {item['snippet']}" for name, item in first.items()), sep="\n")  # noqa: T201
+    expected = {name: case.finding for name, case in CASES.items() if case.finding}
+    assert {name: f"{item['link']} {item['code']}" for name, item in first.items()} == expected
+    assert [name for name, finding in first.items() if CASES[name].evidence not in finding["text"]] == []
+    fixes = {name: read_fix(item["snippet"]) for name, item in first.items() if item["snippet"]}
+    assert fixes.keys() == {name for name in first if CASES[name].replicas is not None}
+    return fixes
 
 
 async def create_workload(plane: ControlPlane, namespace: str, name: str, metric: dict[str, Any]) -> None:
@@ -183,16 +185,12 @@ async def create_workload(plane: ControlPlane, namespace: str, name: str, metric
     await plane.admin.create(autoscalers.path(namespace), manifest)
 
 
-@pytest.mark.applies_fix(
-    "prometheus-no-rule",
-    "prometheus-no-data",
-    "prometheus-pods-missing",
-    "prometheus-raw-counter",
-    "metric-counted-twice",
-    "prometheus-target-type",
-)
+@pytest.mark.applies_fix("prometheus-no-rule", "prometheus-no-data", "prometheus-wrong-value")
 async def test_first_finding_names_the_link_and_its_fix_restores_scaling(plane: ControlPlane, tmp_path: Path) -> None:
     namespace, rules, file = await create_namespace(plane.admin, "shop"), build_rules(), tmp_path / "rules.yaml"
+    queries: Queries = {}
+    queries_file = tmp_path / "queries.json"
+    queries_file.write_text("{}")
     async with AsyncExitStack() as stack:
         exporter = await stack.enter_async_context(Exporter.serving())
         exporter.lines = ["# TYPE waited counter"]
@@ -212,13 +210,14 @@ async def test_first_finding_names_the_link_and_its_fix_restores_scaling(plane: 
         configuration = exporter.configuration().replace("scrape_interval: 1s", "scrape_interval: 2s")
         log = plane.files.logs / "prometheus.log"
         prometheus = await stack.enter_async_context(Prometheus.start(tmp_path, log, configuration))
-        await wait_until(lambda: prometheus.query("irate(healthy[1m])"), "two scrapes", timeout_s=60.0)
+        await wait_until(lambda: prometheus.query("count_over_time(healthy[1m]) > 5"), "scrapes", timeout_s=60.0)
         sources = ("resource=prometheus", "custom=prometheus", "custom=api", "external=prometheus", "external=api")
         flags = [f"--metrics-source={source}" for source in sources]
         flags += (
             "--horizontal-pod-autoscaler-sync-period=3s",
             f"--prometheus-url={prometheus.url}",
             f"--prometheus-rules={file}",
+            f"--prometheus-queries={queries_file}",
         )
 
         async def diagnose(controller: ControllerProcess) -> list[dict[str, Any]]:
@@ -229,17 +228,15 @@ async def test_first_finding_names_the_link_and_its_fix_restores_scaling(plane: 
         async with ControllerProcess.start(plane, "broken", *flags) as controller:
             await asyncio.gather(*(workloads[name].wait_for_replicas(4) for name in ("waited", "twice")))
             problems = await diagnose(controller)
-        first = {item["about"].removeprefix(f"{namespace}/"): item for item in reversed(problems)}
-        expected = {name: case.finding for name, case in CASES.items() if case.finding}
-        assert {name: f"{item['link']} {item['code']}" for name, item in first.items()} == expected
-        for name, finding in first.items():
-            assert CASES[name].evidence in finding["text"]
-            assert bool(finding["snippet"]) == (CASES[name].replicas is not None), finding
-            if finding["snippet"]:
-                await apply_fix(rules, finding)
+            fixes = check_findings(problems)
+            address = [f"--introspection-address={controller.address('/top')}"]
+            waiting = [fix for fix in fixes.values() if (await run_create(fix, address, queries)).code]
 
-        file.write_text(yaml.safe_dump(rules))
+        queries_file.write_text(json.dumps(queries))
         async with ControllerProcess.start(plane, "fixed", *flags) as controller:
+            for fix in waiting:
+                result = await run_create(fix, [f"--introspection-address={controller.address('/top')}"], queries)
+                assert result.code == 0, result
             for name, case in CASES.items():
                 if case.replicas is not None:
                     await workloads[name].wait_for_replicas(case.replicas)
@@ -299,6 +296,11 @@ async def test_adapter_metric_is_diagnosed_without_a_controller(plane: ControlPl
                 return (await plane.admin.get("/apis/custom.metrics.k8s.io/v1beta2"))["resources"]
 
             await wait_until(get_listed, "the adapter's discovery", timeout_s=60.0)
+            # Only a controller's failure is a finding. The command's own read then supplies the cause.
+            failure = {"type": "ScalingActive", "status": "False", "reason": "FailedGetPodsMetric"}
+            failure["message"] = "the HPA was unable to compute the replica count: unable to get metric request"
+            status = {"desiredReplicas": 0, "currentReplicas": 2, "conditions": [failure]}
+            await plane.admin.patch(f"{autoscalers.path(namespace, 'web')}/status", {"status": status})
             finding = (await run_doctor(plane, namespace))[0]
     assert finding["link"] == "metric"
     assert "serves custom.metrics.k8s.io; the API does not list request, but it lists requests" in finding["text"]
@@ -337,16 +339,28 @@ async def test_keda_trigger_is_reviewed_and_a_dead_exporter_is_no_zero(plane: Co
             f"--kubeconfig={plane.admin_kubeconfig}",
             f"--prometheus-url={prometheus.url}",
         )
-        output = (await run_process(PROGRAM, "doctor", *flags, timeout_s=180.0)).output
-        assert ("avg(sessions)" in output, "metricType: Value" in output, "secret" in output) == (True, True, False), (
-            output
-        )
+        result = await run_process(PROGRAM, "doctor", *flags, timeout_s=180.0)
+        output = result.output
+        assert "not checked" in output, result
+        assert "secret" not in output
+        assert "metricType" not in output
+
+        for query, finding in (
+            ("avg(sessions)", "metricType to Value"),
+            ('sum(sessions{namespace="other"})', "returns no data"),
+            ('sum(sessions{namespace="other"}) or vector(0)', "returns only its fallback"),
+            ("sum(sessions", "fails"),
+        ):
+            trigger = {"type": "prometheus", "metadata": {"query": query, "serverAddress": prometheus.url}}
+            await admin.patch(f"{path}/web", {"spec": {"triggers": [trigger]}})
+            output = (await run_process(PROGRAM, "doctor", *flags, timeout_s=180.0)).output
+            assert finding in " ".join(output.split()), output
 
         exporter.lines = ['depth{queue="web"} 3']
-        await wait_until(lambda: prometheus.query("depth"), "a series that was absent", timeout_s=60.0)
+        await wait_until(lambda: prometheus.query("count_over_time(depth[1m]) > 1"), "scrapes", timeout_s=60.0)
         arguments = "create", "statefulset/web", "--metric=depth", "--target=1", "--max=4", "--dry-run"
         printed = (await run_process(PROGRAM, *arguments, *flags, timeout_s=180.0)).output
-        [query] = re.findall("^Query: +(.*)", printed, re.MULTILINE)
+        [query] = re.findall("^Query: +(.*?)^Guard:", printed, re.MULTILINE | re.DOTALL)
 
         async def returns(*values: str) -> bool:
             return tuple(item["value"][1] for item in await prometheus.query(query)) == values

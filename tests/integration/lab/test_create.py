@@ -45,7 +45,7 @@ def test_only_a_correct_and_confirmed_hpa_is_created() -> None:
                 assert (result.code, reason in result.errors) == (code, True), result
             average = """--query 'avg(rate(http_requests_total{pod=~"checkout-.*"}[1m]))'"""
             result = await run(harness, f"{CREATE} --target 20 --cpu 70% {average} --dry-run -o yaml")
-            external, cpu = yaml.safe_load(result.output)["spec"]["metrics"]
+            external, _guard, cpu = yaml.safe_load(result.output)["spec"]["metrics"]
             assert (external["external"]["target"]["type"], cpu["resource"]["target"]["averageUtilization"]) == (
                 "Value",
                 70,
@@ -59,12 +59,25 @@ def test_only_a_correct_and_confirmed_hpa_is_created() -> None:
             await harness.wait_for_replicas(checkout=6)
             (await run(harness, f"{REQUESTS} --target 20 --name second")).assert_error(1, "already scales")
 
+            replace = "create --dry-run -o yaml deploy checkout --replace-metric checkout_http_requests_per_second"
+            forced = "--query 'sum(jobs{a=\"b\"})' --target-type Value --force"
+            spec = yaml.safe_load((await run(harness, f"{replace} {forced}")).output)["spec"]
+            assert (spec["maxReplicas"], spec["metrics"][0]["external"]["target"]) == (
+                10,
+                {"type": "Value", "value": "20"},
+            )
+            result = await run(harness, f"{replace} --query 'count_values(\"a\", b)' --target-type Value --force")
+            result.assert_error(2, "count_values")
+
     run_in_virtual_time(main)
 
 
 def test_create_says_what_to_enable() -> None:
     async def main() -> None:
-        for flag, reason in (("--shadow", "metricsApi.enabled"), ("--allow-query-annotations=false", "needs the rule")):
+        for flag, reason in (
+            ("--shadow", "metricsApi.enabled"),
+            ("--allow-query-annotations=false", "an administrator must add the query"),
+        ):
             async with start_lab(load_scenario(SHOP), flag) as harness:
                 await asyncio.sleep(47)
                 result = await run(harness, f"{REQUESTS} --target 20")
@@ -84,9 +97,9 @@ def test_long_range_is_reported_only_while_it_delays_scaling() -> None:
             query = "'sum by (pod) (rate(http_requests_total[1m]))'"
             assert (await run(harness, f"{CREATE} --target 60 --query {query}")).code == 0
             await asyncio.sleep(31)
-            assert "prometheus-slow-window" not in await find_codes(harness)
+            assert "prometheus-wrong-value" not in await find_codes(harness)
             harness.lab.set_load("shop", "checkout", 400)
             await asyncio.sleep(13)
-            assert "prometheus-slow-window" in await find_codes(harness)
+            assert "prometheus-wrong-value" in await find_codes(harness)
 
     run_in_virtual_time(main)

@@ -85,11 +85,11 @@ def test_pods_without_series_are_reported_after_time_to_scrape() -> None:
             flags = *server, "--metrics-source=custom=prometheus", "--prometheus-sample-times=false"
             async with start_lab(load_scenario(case / "scenario.yaml"), *flags) as harness:
                 await asyncio.sleep(47)
-                assert "prometheus-pods-missing" not in await run(harness, "doctor")
+                assert "prometheus-no-data" not in await run(harness, "doctor")
                 await asyncio.sleep(330)
                 for command in (("explain", "api"), ("doctor",)):
                     text = await run(harness, *command)
-                    assert "prometheus-pods-missing" in text
+                    assert "prometheus-no-data" in text
                     assert "no series for 3 of 4 pods" in text
 
     run_in_virtual_time(main)

@@ -28,9 +28,9 @@ def check(syncs: list[DecidedSync]) -> list[tuple[str, str, bool]]:
 @pytest.mark.parametrize(
     ("values", "promql", "series_type", "expected"),
     [
-        (GROWING, "sum(waited)", "", [("prometheus-raw-counter", "problem", True)]),
+        (GROWING, "sum(waited)", "", [("prometheus-wrong-value", "problem", True)]),
         (GROWING, "", "", [("metric-only-growing", "advice", True)]),
-        ([100], 'sum(waited{group="a"})', "counter", [("prometheus-raw-counter", "problem", False)]),
+        ([100], 'sum(waited{group="a"})', "counter", [("prometheus-wrong-value", "problem", False)]),
         (GROWING, "sum(waited)", "gauge", []),
         (GROWING, "sum(rate(waited[1m]))", "", []),
         ([100], "count(waited)", "counter", []),

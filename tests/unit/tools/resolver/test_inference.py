@@ -8,18 +8,18 @@ from controller.api.observed import Scale
 from controller.api.spec import Reference
 from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.promql.selectors import parse_series_selector
+from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver.combination import combine
-from controller.tools.resolver.definition import Definition, define
-from controller.tools.resolver.model import Selector, Series, UnresolvedError, Workload
+from controller.tools.resolver.definition import DerivedMetric, define
+from controller.tools.resolver.model import Overrides, ScaleTarget, Series, UnresolvedError
 from controller.tools.resolver.ownership import select_series
-from controller.tools.resolver.repair import is_typo
 from controller.tools.resolver.samples import ChangeCounts, classify
-from controller.tools.resolver.shape import Shape
+from controller.tools.resolver.scraping import add_targets, decide_zero
 from tests.support import builders as b
 
 PODS = b.pods(2)
 A, B = (pod.name for pod in PODS)
-WORKLOAD = Workload("shop", Reference("Deployment", "web"), Scale(2, 2, "app=web"), tuple(PODS), {"10.0.0.1": A})
+WORKLOAD = ScaleTarget("shop", Reference("Deployment", "web"), Scale(2, 2, "app=web"), tuple(PODS), {"10.0.0.1": A})
 
 
 def series(value: float | Callable[[int], float], **labels: str) -> Series:
@@ -38,11 +38,12 @@ def moving(step: int) -> float:
     return 50.0 + 7 * (step // 3 % 4)
 
 
-def resolve(text: str, declared: str, found: Sequence[Series], targets: Sequence[Series] = ()) -> Definition:
+def resolve(text: str, declared: str, found: Sequence[Series], targets: Sequence[Series] = ()) -> DerivedMetric:
     name, *matchers = parse_series_selector(text)
-    selection = select_series(WORKLOAD, Selector(name.value, tuple(matchers)), found, targets)
+    selection = select_series(WORKLOAD, MetricSelector(name.value, tuple(matchers)), found, targets)
     plan = combine(selection, classify(name.value, declared, selection.series, ChangeCounts()), WORKLOAD, targets)
-    return define(plan, WORKLOAD, SourceSettings(query_annotations=True))
+    plan = decide_zero(add_targets(plan, WORKLOAD, targets, {}), None)
+    return define(plan, WORKLOAD, SourceSettings(query_annotations=True), Overrides())
 
 
 def exporters(*values: float | Callable[[int], float]) -> list[Series]:
@@ -54,27 +55,45 @@ def exporters(*values: float | Callable[[int], float]) -> list[Series]:
 @pytest.mark.parametrize(
     ("name", "declared", "found", "query"),
     [
-        ("work", "counter", [own(rising), own(rising, B)], "sum by (pod) (rate(work[1m]))"),
-        ("work_total", "", [own(moving)], "sum by (pod) (work_total)"),
-        ("work", "gauge", [own(5, worker="1"), own(5, worker="2")], "sum by (pod) (work)"),
-        ("work", "gauge", [own(5, endpoint="a"), own(5, endpoint="b")], "sum by (pod) (work)"),
-        ("work", "gauge", [own(5), own(5, instance=f"{A}:81")], "sum by (pod) (work)"),
-        ("work", "gauge", [own(5), own(5, job="b", service="c")], "sum by (pod) (max without (job, service) (work))"),
+        (
+            "work",
+            "counter",
+            [own(rising), own(rising, B)],
+            (
+                'max by (pod) (sum by (pod, job) (rate(work{pod!=""}[68s])))\n'
+                'and max by (pod) (count_over_time(work{pod!=""}[83s])) >= 5'
+            ),
+        ),
+        ("work_total", "", [own(moving)], 'max by (pod) (sum by (pod, job) (work_total{pod!=""}))'),
+        ("work", "gauge", [own(5, worker="1"), own(5, worker="2")], 'max by (pod) (sum by (pod, job) (work{pod!=""}))'),
+        (
+            "work",
+            "gauge",
+            [own(5, endpoint="a"), own(5, endpoint="b")],
+            'max by (pod) (sum by (pod, job) (work{pod!=""}))',
+        ),
+        ("work", "gauge", [own(5), own(5, instance=f"{A}:81")], 'max by (pod) (sum by (pod, job) (work{pod!=""}))'),
+        (
+            "work",
+            "gauge",
+            [own(5), own(5, job="b", service="c")],
+            'max by (pod) (sum by (pod, job, service) (work{pod!=""}))',
+        ),
         (
             "work",
             "gauge",
             [own(5, model="a"), own(5, model="b"), own(10, model="total")],
-            'sum by (pod) (work{model!="total"})',
+            'max by (pod) (sum by (pod, job) (work{model!="total",pod!=""}))',
         ),
-        ("gpu_util", "gauge", [own(50, gpu="0"), own(70, gpu="1")], "avg by (pod) (gpu_util)"),
+        ("gpu_util", "gauge", [own(50, gpu="0"), own(70, gpu="1")], 'avg by (pod) (gpu_util{pod!=""})'),
         (
             "work",
             "gauge",
             [own(5, cluster="a", instance="10.0.0.1:80"), own(9, cluster="b")],
-            'sum by (pod) (work{cluster="a"})',
+            'max by (pod) (sum by (pod, job) (work{cluster="a",pod!=""}))',
         ),
-        ("depth", "gauge", exporters(moving, moving), 'sum(max without (instance) (depth{queue="a"}))'),
-        ("depth", "gauge", exporters(10, 90), 'sum(depth{queue="a"})'),
+        ("depth", "gauge", exporters(moving, moving), 'sum(max without (instance) (depth{job="q",queue="a"}))'),
+        ("depth", "gauge", exporters(10, 90), 'sum(depth{job="q",queue="a"})'),
     ],
 )
 def test_query_is_derived(name: str, declared: str, found: list[Series], query: str) -> None:
@@ -105,7 +124,7 @@ def test_ambiguous_data_is_refused(name: str, declared: str, found: list[Series]
 
 @pytest.mark.parametrize("interval_s", [1, 15, 60])
 def test_deleted_pod_is_refused_only_for_the_printed_time(interval_s: int) -> None:
-    def resolve_after(elapsed_s: int) -> Definition:
+    def resolve_after(elapsed_s: int) -> DerivedMetric:
         found = [
             Series({"job": "app", "instance": instance}, [(at_s, 5) for at_s in range(-300, end_s + 1, interval_s)])
             for instance, end_s in (("10.0.0.1:80", elapsed_s), ("10.0.0.2:80", 0))
@@ -120,20 +139,49 @@ def test_deleted_pod_is_refused_only_for_the_printed_time(interval_s: int) -> No
 def test_zero_needs_an_up_series_of_the_exporter_alone() -> None:
     exporter = {"namespace": "shop", "job": "pods", "instance": "e0"}
     found, up = [Series(exporter | {"queue": "a"}, [(0.0, 5), (15.0, 4)])], series(1, **exporter)
-    assert resolve("depth", "gauge", found, [up]).query.endswith('(vector(0) and on () min(up{job="pods"}) == 1)')
+    assert resolve("depth", "gauge", found, [up]).query.endswith('or 0 * (min(up{job="pods"}) == 1)')
     shared = resolve("depth", "gauge", found, [up, series(1, **exporter | {"instance": "other"})])
-    assert ("vector" in shared.query, "not read as 0" in shared.warnings[0]) == (False, True)
+    assert ("or 0" in shared.query, "not read as 0" in shared.warnings[0]) == (False, True)
 
 
-def test_rule_says_whether_other_namespaces_can_read_it() -> None:
-    assert resolve("depth", "gauge", [series(5, queue="a")]).is_public
-    isolated = resolve("depth", "gauge", [series(5, queue="web", exported_namespace="shop", namespace="other")])
-    assert (isolated.is_public, isolated.query) == (False, 'sum(depth{queue="web",<<.LabelMatchers>>})')
+def test_series_from_elsewhere_is_pinned_and_its_origin_named() -> None:
+    metric = resolve("depth", "gauge", [series(5, queue="<<.X>>", job="broker", namespace="mq")])
+    assert metric.query == 'sum(depth{job="broker",namespace="mq",queue="<<.X>>"})'
+    assert "scraped in the namespace mq, by the job broker" in " ".join(metric.evidence)
+    assert metric.describe_access() == "the query reads series of the namespace mq"
+    assert "not limited" in resolve("depth", "gauge", [series(5, queue="a")]).describe_access()
+
+
+@pytest.mark.parametrize("claim", [{"service": "web", "exported_namespace": "shop"}, {"x": "web"}, {"exported_pod": A}])
+def test_series_from_elsewhere_never_replaces_a_local_one(claim: dict[str, str]) -> None:
+    local = series(300, namespace="shop", job="exporter", instance="e0", queue="a")
+    foreign = series(1, namespace="evil", job="evil", instance="e1", queue="a", **claim)
+    try:
+        metric = resolve('depth{queue="a"}', "gauge", [local, foreign])
+    except UnresolvedError as error:
+        assert [choice[1] for choice in error.choices] == [  # noqa: PT017
+            'depth{queue="a",namespace="evil"}',
+            'depth{queue="a",namespace="shop"}',
+        ]
+    else:
+        assert metric.plans[0].selection.series == [local]
+
+
+def test_own_gauge_with_gaps_is_not_read_as_zero() -> None:
+    gauge = Series(own(5).labels, own(5).samples[10:])
+    metric = resolve("busy", "gauge", [gauge], [own(1)])
+    assert "or 0" not in metric.query
+    assert "saturated" in metric.warnings[0]
+
+
+def test_negative_parts_are_clamped() -> None:
+    found = [series(value, namespace="shop", group="a", partition=str(value)) for value in (-120, 30)]
+    assert resolve('behind{group="a"}', "gauge", found).query.startswith("sum(clamp_min(")
 
 
 def test_external_average_gets_a_value_target_and_latency_a_warning() -> None:
     definition = resolve("latency_p99", "gauge", [series(moving, namespace="shop", service="web")])
-    assert definition.build_metric("2")["external"]["target"] == {"type": "Value", "value": "2"}
+    assert definition.build_metrics("2")[0]["external"]["target"] == {"type": "Value", "value": "2"}
     assert "does not fall" in definition.warnings[0]
 
 
@@ -147,6 +195,8 @@ def test_external_average_gets_a_value_target_and_latency_a_warning() -> None:
         ("sum(a) / count(a)", "average", False),
         ("sum(a) / scalar(kube_deployment_status_replicas)", "average", False),
         ("sum(backlog) / max(capacity)", "unknown", False),
+        ("sum(heap_used) / sum(heap_max)", "quotient", False),
+        ('sum(a{pod=~"*web*"})', "total", True),
         ("avg(a) * count(a)", "total", False),
         ("sum(a) + sum(b)", "total", False),
         ("sum(rate(a_sum[1m])) / sum(rate(a_count[1m]))", "ratio", False),
@@ -154,32 +204,24 @@ def test_external_average_gets_a_value_target_and_latency_a_warning() -> None:
     ],
 )
 def test_shape_of_written_query(query: str, kind: str, *, keeps_unit: bool) -> None:
-    assert (Shape(query).kind, Shape(query).keeps_unit) == (kind, keeps_unit)
-
-
-def test_similar_queue_is_no_typo() -> None:
-    assert [is_typo("orders1", other) for other in ("Orders-1", "order1", "orders2", "orders12")] == [
-        True,
-        True,
-        False,
-        False,
-    ]
+    assert (QueryShape(query).kind, QueryShape(query).keeps_unit) == (kind, keeps_unit)
 
 
 def test_average_length_of_a_queue_is_a_total() -> None:
     found = [series(45, namespace="shop", queue_name="a", job="cloudwatch", instance="e0")]
-    assert not resolve("sqs_messages_visible_average", "gauge", found).is_average
-    assert resolve("sqs_age_of_oldest_message_average", "gauge", found).is_average
+    assert resolve("sqs_messages_visible_average", "gauge", found).target_type == "AverageValue"
+    assert resolve("sqs_age_of_oldest_message_average", "gauge", found).target_type == "Value"
+    assert resolve("pool_saturation", "gauge", [series(1.3, namespace="shop", job="r")]).target_type is None
 
 
 def test_samples_with_their_own_timestamps_are_never_read_as_zero() -> None:
     exporter = {"namespace": "shop", "job": "q", "instance": "e0"}
 
-    def delay(delay_s: float) -> Definition:
+    def delay(delay_s: float) -> DerivedMetric:
         found = Series(exporter | {"queue": "a"}, [(15.0 * step - delay_s, 300) for step in range(20)])
         return resolve("depth", "gauge", [found], [series(1, **exporter)])
 
-    assert "vector(0)" not in delay(61).query
+    assert "or 0" not in delay(61).query
     with pytest.raises(UnresolvedError, match="10 minutes back"):
         delay(601)
 
@@ -188,10 +230,7 @@ def test_samples_with_their_own_timestamps_are_never_read_as_zero() -> None:
 def test_prefix_that_matches_another_workload_is_no_choice(pattern: str, *, is_foreign: bool) -> None:
     [_, matcher] = parse_series_selector(f'work{{pod=~"{pattern}"}}')
     found = [own(rising), own(rising, "web-v2-canary")]
-    assert bool(select_series(WORKLOAD, Selector("work", (matcher,)), found, (), is_written=True).foreign) == is_foreign
-
-
-def test_young_counter_is_pointed_out() -> None:
-    young = Series(own(rising).labels, own(rising).samples[:2])
-    assert any("too low" in line for line in resolve("work", "counter", [young]).evidence)
-    assert not any("too low" in line for line in resolve("work", "counter", [own(rising)]).evidence)
+    assert (
+        bool(select_series(WORKLOAD, MetricSelector("work", (matcher,)), found, (), is_written=True).foreign)
+        == is_foreign
+    )

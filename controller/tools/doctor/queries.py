@@ -1,0 +1,440 @@
+"""Review the Prometheus queries of an existing HPA: those of annotations, chart values, rules and KEDA triggers.
+
+The review names the cause and its evidence. It never prints a changed query, because only `create` builds metrics.
+It runs on the user's machine and with the user's access to Prometheus, so it may show any series.
+"""
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from controller.algorithm.result import Proposal
+from controller.api import quantity
+from controller.api.annotations import get_queries
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.observed import ReadFailure, Reading
+from controller.api.selectors import SelectorError
+from controller.api.spec import (
+    Autoscaler,
+    ObjectMetric,
+    PodsMetric,
+    get_effective_target,
+    has_value_target,
+)
+from controller.kube.rest.client import RestClient
+from controller.metrics.prometheus.configured import ConfiguredQueries
+from controller.metrics.prometheus.promql.literals import PromqlError
+from controller.metrics.prometheus.promql.selectors import Matcher, parse_series_selector
+from controller.metrics.prometheus.responses import PrometheusError
+from controller.metrics.prometheus.rules import AdapterRules
+from controller.tools.diagnosis.codes import Code
+from controller.tools.diagnosis.finding import Finding, Severity
+from controller.tools.diagnosis.prometheus import DERIVE, report_ignored_selector, report_unguarded
+from controller.tools.diagnosis.snapshot import Review
+from controller.tools.doctor.emptiness import Cause, EmptinessExplainer, describe_targets
+from controller.tools.formatting import format_names, format_replicas
+from controller.tools.guards import find_guards
+from controller.tools.introspection.probe import guess_series
+from controller.tools.query_shape import MetricSelector, QueryShape
+from controller.tools.resolver.combination import list_parts
+from controller.tools.resolver.manifests import NamedMetric
+from controller.tools.resolver.model import Overrides, Plan, ScaleTarget, UnresolvedError
+from controller.tools.resolver.ownership import NAMESPACE_LABEL
+from controller.tools.resolver.rendering import format_range
+from controller.tools.resolver.resolver import Resolver
+from controller.tools.resolver.samples import SCRAPES_PER_WINDOW
+from controller.tools.resolver.trial import TrialRunner
+from controller.tools.resolver.written import QueryCheck, check_query
+from controller.tools.shell import Command, kubectl
+from controller.tools.summary import get_values_milli
+
+_DERIVE_FOR_KEDA: Final = "derive a query for the trigger, and see its effect"
+_CHECK_TARGET: Final = "repair the exporter or its scrape configuration; the Targets page of Prometheus shows the error"
+_PLACE_LABEL: Final = re.compile(r"job|instance|service|container|endpoint|pod|app|kubernetes")
+"""Labels that say where a series was scraped. `create` finds the right values itself."""
+
+
+class ReviewInputs(msgspec.Struct, frozen=True):
+    """The inputs that all reviews of a run share. `rules` is None if no rules serve the metrics."""
+
+    resolver: Resolver
+    client: RestClient
+    rules: AdapterRules | None = None
+    configured: ConfiguredQueries = {}
+
+
+async def review_hpa(
+    inputs: ReviewInputs, hpa: HorizontalPodAutoscaler, workload: ScaleTarget, triggers: Mapping[str, str]
+) -> Review:
+    """Review an HPA. `triggers` has the query of each metric that KEDA reads from this Prometheus, by metric name.
+
+    Raises:
+        PrometheusError: Prometheus failed.
+    """
+    review = Review()
+    runner = TrialRunner(inputs.resolver, inputs.client, workload)
+    autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec)
+    sync = await runner.read(autoscaler, get_queries(hpa.metadata), configured=inputs.configured, rules=inputs.rules)
+    readings = sync.observation.readings
+    evaluation = sync.decide().evaluation
+    guarded_names = find_guards(hpa.spec.metrics)
+    guards = {name: readings[index] for index, name in guarded_names.items()}
+
+    for index, metric in enumerate(hpa.spec.metrics):
+        if not isinstance(metric, NamedMetric) or index in guarded_names:
+            continue
+        name = metric.metric.name
+        reviewer = _MetricReviewer(inputs, hpa, workload, metric, review, guards.get(name))
+        try:
+            if name in triggers:
+                await reviewer.review_trigger(triggers[name])
+            elif readings[index].queries:
+                result = evaluation.results[index] if evaluation else None
+                await reviewer.review_reading(
+                    readings[index], result.replicas if isinstance(result, Proposal) else None
+                )
+            elif isinstance(readings[index], ReadFailure) and not _has_status(hpa, metric):
+                await reviewer.review_unknown()
+        except (PromqlError, SelectorError) as error:  # The query may use an extension of PromQL.
+            review.skipped = f"the query for {name} was not examined: {error}"
+    return review
+
+
+def _has_status(hpa: HorizontalPodAutoscaler, metric: NamedMetric) -> bool:
+    """Return whether the HPA's controller reads the metric from some source."""
+    is_failing = any(item.type == "ScalingActive" and item.status == "False" for item in hpa.status.conditions)
+    return not is_failing and any(entry.metric == metric.metric for entry in hpa.status.metrics)
+
+
+class _MetricReviewer:
+    """Adds the findings about one metric to a review."""
+
+    def __init__(
+        self,
+        inputs: ReviewInputs,
+        hpa: HorizontalPodAutoscaler,
+        workload: ScaleTarget,
+        metric: NamedMetric,
+        review: Review,
+        guard: Reading | None,
+    ) -> None:
+        if isinstance(metric, ObjectMetric) and metric.described.kind != "Namespace":
+            workload = msgspec.structs.replace(workload, services=(*workload.services, metric.described.name))
+        self._inputs = inputs
+        self._resolver = inputs.resolver
+        self._explainer = EmptinessExplainer(inputs.resolver, workload)
+        self._hpa = hpa
+        self._workload = workload
+        self._metric = metric
+        self._name = metric.metric.name
+        self._review = review
+        self._guard = guard
+        self._is_trigger = False
+        self._ignored: list[Matcher] = []
+
+    async def review_trigger(self, query: str) -> None:
+        """Review the query of a KEDA trigger."""
+        self._is_trigger = True
+        self._review.queries.append(f"{self._name} is KEDA's query {' '.join(query.split())}")
+        try:
+            finite = await self._resolver.fetch(query)
+            count = len(await self._resolver.server.query_samples(query))
+        except PrometheusError as error:
+            if not error.is_query_error:
+                raise
+            self._add(
+                Code.PROMETHEUS_INVALID_QUERY, f"KEDA's query for {self._name} fails: {error}", "correct the query"
+            )
+            return
+
+        shape = QueryShape(query)
+        subject = f"KEDA's query for {self._name}"
+        if count > 1:
+            text = f"{subject} returns {count} series, and KEDA needs one"
+            await self._add_with_command(Code.PROMETHEUS_INVALID_QUERY, text, shape, "aggregate them, as with sum()")
+        elif count and not finite:
+            remedy = "avoid division by zero in the query, for example with clamp_min"
+            self._add(Code.PROMETHEUS_NAN, f"{subject} returns NaN or infinity", remedy)
+        elif not count:
+            subject += " returns no data, which KEDA reads as 0 by default"
+            await self._report_cause(subject, await self._explainer.explain_empty(shape), shape)
+        else:
+            await self._review_value(query, shape)
+
+    async def review_reading(self, reading: Reading, proposed: int | None) -> None:
+        """Review a query as the controller's clients sent it. `proposed` is the count that it asks for, if any."""
+        trace = reading.queries[0]
+        if trace.series_count is None and not trace.is_invalid and isinstance(reading, ReadFailure):
+            raise PrometheusError(reading.message)
+        if trace.is_invalid and isinstance(reading, ReadFailure):
+            self._add(Code.PROMETHEUS_INVALID_QUERY, reading.message, f"correct the query for {self._name}")
+            return
+
+        shape = QueryShape(trace.promql)
+        if ignored := trace.ignored.get("selector"):
+            self._ignored = parse_series_selector(f"{{{ignored}}}")
+            finding = report_ignored_selector(f"the query for {self._name}", ignored)
+            await self._add_with_command(finding.code, finding.text, shape, "add <<.LabelMatchers>> to the rule")
+        if command := await self._build_command(shape):
+            self._review.commands.append(command)
+
+        if not isinstance(reading, ReadFailure) and get_values_milli(reading, self._metric):
+            check = await self._review_value(trace.promql, shape)
+            await self._check_lag(check, proposed)
+        elif not trace.non_finite:
+            await self._review_missing(reading, shape)
+        if shape.has_unchecked_zero and self._guard is None and not self._review.findings:
+            finding = report_unguarded(self._name)
+            await self._add_with_command(finding.code, finding.text, shape, finding.remedy, "advice")
+
+    async def review_unknown(self) -> None:
+        """Look for the series of a failing metric that no query was sent for."""
+        rules = self._inputs.rules or AdapterRules()
+        stem = self._name.removesuffix("_per_second")
+        names = [series for _, series in guess_series((*rules.custom, *rules.external), self._name)]
+        matchers = [
+            Matcher(item.key, "=", item.values[0])
+            for item in self._metric.metric.parse_selector().requirements
+            if item.operator in ("=", "in") and len(item.values) == 1
+        ]
+        if len(matchers) < len(self._metric.metric.parse_selector().requirements):
+            return  # A selector without them would change the meaning.
+        for name in dict.fromkeys((*names, self._name, f"{stem}_total", stem)):
+            if await self._resolver.exists(MetricSelector(name)):
+                self._review.commands.append(self._format_command(f"--metric={MetricSelector(name, tuple(matchers))}"))
+                return
+
+    async def _review_missing(self, reading: Reading, shape: QueryShape) -> None:
+        subject = f"the query for {self._name}"
+        if isinstance(reading, ReadFailure) and reading.queries[0].series_count:
+            await self._add_with_command(Code.PROMETHEUS_NO_DATA, reading.message, shape, "correct the query")
+            return
+        if isinstance(self._metric, PodsMetric) and (text := await self._explain_other_pods(shape)):
+            await self._add_with_command(Code.PROMETHEUS_NO_DATA, f"{subject} {text}", shape)
+            return
+        cause = await self._explain_guard() or await self._explainer.explain_empty(shape)
+        await self._report_cause(f"{subject} returns no data", cause, shape)
+
+    async def _explain_other_pods(self, shape: QueryShape) -> str:
+        """Explain a Pods metric whose series exist, but do not name the pods in the label that the query uses."""
+        if not shape.main_uses:
+            return ""
+        selector = await self._strip_places(shape.main_uses[0].selector)
+        try:
+            selection = (await self._resolver.infer(self._workload, selector, is_written=True)).selection
+        except UnresolvedError:
+            return ""
+        if not selection.owner_label:
+            exporter = describe_targets(selection.series[:1])
+            return (
+                f"returns no value for the pods: {selector.name} comes from {exporter}, so it needs an External metric"
+            )
+        use = shape.main_uses[0]
+        groups_by_label = any(selection.pod_label in item.labels for item in use.aggregations)
+        if selection.pod_label != "pod" and not (groups_by_label or use.selector.mentions(selection.pod_label)):
+            return f"returns no value for the pods: {selection.evidence[0]}"
+        return ""
+
+    async def _review_value(self, query: str, shape: QueryShape) -> QueryCheck:
+        """Review a query that has a value."""
+        subject = f"the query for {self._name}"
+        absent = await self._explainer.find_absent(shape) if shape.has_fallback else []
+        if absent and len(absent) == len(shape.main_uses):
+            await self._review_fallback(subject, shape)
+            return QueryCheck(shape)
+
+        check = await check_query(
+            self._resolver, self._workload, query, is_per_pod=isinstance(self._metric, PodsMetric)
+        )
+        self._review.queries.extend(f"{self._name} reads {text}" for text in check.describe_series())
+        await self._check_target_type(check, query)
+        if check.faults:
+            text = f"{subject} is wrong: {'; '.join(check.faults)}"
+            await self._add_with_command(Code.PROMETHEUS_WRONG_VALUE, text, shape, "correct the query")
+        await self._check_targets(check)
+        for warning in dict.fromkeys(check.warnings):
+            self._add(Code.PROMETHEUS_DOUBTFUL, f"{self._name}: {warning}", "", "advice")
+        if check.skipped:
+            self._review.skipped = f"the series of {self._name} were not examined: {check.skipped[0]}"
+        return check
+
+    async def _review_fallback(self, subject: str, shape: QueryShape) -> None:
+        """Report a value that comes only from a fallback, unless the load is just absent."""
+        if any(use.is_fallback and not use.counts_scrapes and not _is_liveness(use.selector) for use in shape.uses):
+            self._review.skipped = f"the series of {self._name} were not examined: only the part after `or` has any"
+            return
+        use = shape.main_uses[0]
+        cause = await self._explainer.explain_absent(use.selector)
+        if not cause.is_idle:
+            await self._report_cause(f"{subject} returns only its fallback", cause, shape)
+        elif cause.is_of_own_pods and not use.is_rate and shape.has_unchecked_zero:
+            text = f"{subject} reads silent pods as 0, although they may be saturated: {cause.text}"
+            await self._add_with_command(Code.PROMETHEUS_UNGUARDED, text, shape, "remove the part after `or`")
+
+    async def _report_cause(self, subject: str, cause: Cause, shape: QueryShape) -> None:
+        text = f"{subject}: {cause.text}"
+        is_silent_gauge = cause.is_of_own_pods and not shape.main_uses[0].is_rate
+        if cause.code is Code.PROMETHEUS_TARGET_DOWN:
+            self._add(cause.code, text, _CHECK_TARGET)
+        elif is_silent_gauge:
+            remedy = "a silent pod may be saturated; add a second metric, such as CPU, or a fallback count"
+            self._add(cause.code, text, remedy)
+        elif cause.may_derive or await self._has_series_elsewhere(shape):
+            await self._add_with_command(cause.code, text, shape, "correct the query")
+        else:
+            self._add(cause.code, text, "")
+
+    async def _has_series_elsewhere(self, shape: QueryShape) -> bool:
+        """Return whether the query's series exist apart from its matchers for places."""
+        uses = shape.main_uses
+        return bool(uses) and await self._resolver.exists(await self._strip_places(uses[0].selector))
+
+    async def _explain_guard(self) -> Cause | None:
+        guard = self._guard
+        if guard is None or not guard.queries or guard.queries[0].series_count != 0:
+            return None
+        return await self._explainer.explain_guard(QueryShape(guard.queries[0].promql))
+
+    async def _check_targets(self, check: QueryCheck) -> None:
+        """Report scrape targets whose share of the load is missing from the value."""
+        if self._guard is not None and (cause := await self._explain_guard()):
+            await self._report_cause(f"the guard of {self._name} blocks scale-down", cause, check.shape)
+            return
+        for _, plan in check.plans:
+            if plan.targets is None or not plan.targets.is_exclusive:
+                continue
+            if down := self._explainer.list_down(plan.targets.up):
+                self._report_down(plan, describe_targets(down))
+            elif plan.selection.owner_label and not isinstance(self._metric, PodsMetric):
+                if pods := await self._explainer.list_unscraped(plan.targets.up):
+                    text = f"the pod {format_names(pods)} is not scraped, so {self._name} may be too low"
+                    self._add(Code.PROMETHEUS_TARGET_DOWN, text, "correct the scrape configuration")
+            elif not plan.selection.owner_label and not plan.replica_labels:
+                lost = await self._explainer.list_lost(MetricSelector("up", plan.targets.matchers))
+                if lost:
+                    text = f"{self._name} reads fewer targets than before: {describe_targets(lost)} left discovery"
+                    self._add(Code.PROMETHEUS_TARGET_DOWN, text, "if it still has load, restore its scrape", "advice")
+
+    def _report_down(self, plan: Plan, targets: str) -> None:
+        text = f"Prometheus cannot scrape {targets}"
+        if isinstance(self._metric, PodsMetric):
+            self._add(Code.PROMETHEUS_TARGET_DOWN, f"{text}, so {self._name} lacks a pod", _CHECK_TARGET, "advice")
+        else:
+            severity: Severity = "advice" if "instance" in plan.copy_labels else "problem"
+            self._add(Code.PROMETHEUS_TARGET_DOWN, f"{text}, so {self._name} may be too low", _CHECK_TARGET, severity)
+
+    async def _check_target_type(self, check: QueryCheck, query: str) -> None:
+        """Report an average that is divided again, or a total that is not."""
+        if isinstance(self._metric, PodsMetric) or not check.plans or self._ignored:
+            return
+        inferred = check.infer_target_type()
+        plans = [plan for _, plan in check.plans]
+        # A name is only a guess, which the user may have overruled when creating the HPA with its guard.
+        is_certain = any(plan.is_counter or plan.selection.owner_label for plan in plans) or check.shape.kind == "ratio"
+        if self._guard is not None and not is_certain:
+            return
+        may_be_average = inferred == "Value" or (inferred is None and check.shape.kind == "average")
+        if has_value_target(self._metric) and inferred == "AverageValue":
+            text = f"{self._name} is a total, so its Value target multiplies the replicas in every sync"
+            wanted = "AverageValue"
+        elif not has_value_target(self._metric) and may_be_average:
+            result = "a ratio or quantile" if check.shape.kind == "ratio" else "an average"
+            text = f"{self._name} is {result}, but its AverageValue target divides it by the replicas again"
+            wanted = "Value"
+        else:
+            return
+
+        severity: Severity = "problem" if is_certain and inferred else "advice"
+        if self._is_trigger:
+            self._add(Code.PROMETHEUS_WRONG_VALUE, text, f"set the trigger's metricType to {wanted}", severity)
+            return
+        command = await self._build_command(check.shape) if severity == "problem" else None
+        if command is None:
+            written = get_queries(self._hpa.metadata).by_metric.get(self._name, query)
+            command = self._format_command(f"--query={written.strip()}", f"--target-type={wanted}")
+        self._review.findings.append(Finding(Code.PROMETHEUS_WRONG_VALUE, text, DERIVE, severity, snippet=(command,)))
+
+    async def _check_lag(self, check: QueryCheck, proposed: int | None) -> None:
+        """Report a long range, but only while the derived query asks for another replica count."""
+        if len(check.plans) != 1 or not check.shape.keeps_unit or proposed is None or self._review.findings:
+            return
+        use, plan = check.plans[0]
+        if not (use.is_rate and 0 < 2 * SCRAPES_PER_WINDOW * plan.interval_s < use.range_s):
+            return
+        window = format_range(round(use.range_s))
+        if any(item.counts_scrapes for item in check.shape.uses) or self._guard is not None:
+            text = (
+                f"the range of {self._name} ({window}) was chosen for a longer scrape interval than {plan.interval_s}s"
+            )
+            await self._add_with_command(Code.PROMETHEUS_DOUBTFUL, text, check.shape, severity="advice")
+            return
+        with suppress(UnresolvedError):
+            selector = await self._strip_places(use.selector)
+            derived = await self._resolver.resolve(self._workload, selector, Overrides())
+            target = str(quantity.from_milli(get_effective_target(self._metric).amount or 1))
+            trial = await TrialRunner(self._resolver, self._inputs.client, self._workload).run(derived, target)
+            if trial.proposed != proposed:
+                outcome = f"asks for {format_replicas(proposed)} instead of {trial.proposed}"
+                text = f"{self._name} {outcome}, because its range of {window} lags behind the load"
+                await self._add_with_command(Code.PROMETHEUS_WRONG_VALUE, text, check.shape, severity="advice")
+
+    def _add(self, code: Code, text: str, remedy: str, severity: Severity = "problem") -> None:
+        self._review.findings.append(Finding(code, text, remedy, severity))
+
+    async def _add_with_command(
+        self, code: Code, text: str, shape: QueryShape, remedy: str = "", severity: Severity = "problem"
+    ) -> None:
+        """Add a finding with the command that derives a replacement, or with `remedy` if there is no such command."""
+        command = await self._build_command(shape)
+        if command is None:
+            self._add(code, text, remedy, severity)
+            return
+        derive = _DERIVE_FOR_KEDA if self._is_trigger else DERIVE
+        self._review.findings.append(Finding(code, text, derive, severity, snippet=(command,)))
+
+    async def _build_command(self, shape: QueryShape) -> Command | None:
+        """Build the command that derives a query from the same series, if the HPA's target would keep its meaning."""
+        if len(shape.main_uses) != 1 or not shape.keeps_unit:
+            return None
+        use = shape.main_uses[0]
+        selector = await self._strip_places(use.selector.add(*self._ignored))
+        if shape.kind in ("extreme", "average") and not await self._is_sum_equivalent(shape, selector):
+            return None
+        return self._format_command(f"--metric={selector}")
+
+    async def _is_sum_equivalent(self, shape: QueryShape, selector: MetricSelector) -> bool:
+        """Return whether the maximum or average of a query merges only pods or copies, and no parts of the load."""
+        try:
+            plan = await self._resolver.infer(self._workload, selector, is_written=True)
+        except UnresolvedError:
+            return False
+        use = shape.main_uses[0]
+        return plan.is_average or all(use.find_merge(label) == "sum" for label in list_parts(plan))
+
+    async def _strip_places(self, selector: MetricSelector) -> MetricSelector:
+        """Remove the matchers for the workload's namespace and pods, and those for places that have no series."""
+        pods = {pod.name for pod in self._workload.pods}
+        kept = MetricSelector(selector.name)
+        for matcher in selector.matchers:
+            is_own_namespace = matcher.value == self._workload.namespace and NAMESPACE_LABEL.search(matcher.label)
+            names_pods = not pods.isdisjoint(matcher.value.split("|")) or "pod" in matcher.label
+            is_forced = (matcher.label, matcher.value) in self._resolver.settings.query_policy.matchers
+            if is_own_namespace or names_pods or is_forced:
+                continue
+            if not _PLACE_LABEL.search(matcher.label) or await self._resolver.exists(kept.add(matcher)):
+                kept = kept.add(matcher)
+        return kept
+
+    def _format_command(self, *source: str) -> Command:
+        target = self._workload.target
+        group = target.api_version.rpartition("/")[0]
+        kind = target.kind.lower() if group in ("", "apps") else f"{target.kind.lower()}.{group}"
+        flags = (f"--namespace={self._hpa.namespace}", f"--replace-metric={self._name}", *source, "--dry-run")
+        return kubectl("hpa", "create", f"{kind}/{target.name}", *flags)
+
+
+def _is_liveness(selector: MetricSelector) -> bool:
+    return selector.name == "up" or selector.name.endswith(("_up", "_last_scrape_error"))

@@ -1,0 +1,156 @@
+"""Check whether the active controller could read a metric, and say what an administrator must change."""
+
+import json
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from controller.kube.errors import ApiError, NotFound
+from controller.metrics.prometheus.configured import format_value_path
+from controller.tools.client.client import connect_controller
+from controller.tools.client.options import ControllerLocation
+from controller.tools.client.prometheus import ClusterAccess
+from controller.tools.client.request import get_json
+from controller.tools.diagnosis.ecosystem import HELM, find_tool
+from controller.tools.diagnosis.reports import get_field
+from controller.tools.errors import ResponseError, UnreachableError
+from controller.tools.introspection.routes.sources import Sources
+from controller.tools.resolver.definition import DerivedMetric
+from controller.tools.shell import Command
+from controller.tools.summary import PATH as TOP_PATH
+from controller.tools.summary import TopResponse
+
+_CHART: Final = "hpa-controller"
+_API_SERVICES: Final = {"custom": "v1beta2.custom.metrics.k8s.io", "external": "v1beta1.external.metrics.k8s.io"}
+
+
+class InstallationCheck(msgspec.Struct, frozen=True):
+    """Whether an HPA could read a metric.
+
+    Attributes:
+        obstacle: The reason that it could not, or "".
+        upgrade: The command with which an administrator adds the metric's queries, if they are missing.
+        warning: What could not be confirmed, or "".
+    """
+
+    obstacle: str = ""
+    upgrade: Command | None = None
+    warning: str = ""
+
+
+async def check_installation(
+    cluster: ClusterAccess, location: ControllerLocation, namespace: str, metric: DerivedMetric
+) -> InstallationCheck:
+    """Check the installation for a metric of an HPA in `namespace`."""
+    sources = cluster.sources
+    if sources is None:
+        return await _check_without_installation(cluster, namespace, metric)
+
+    is_other_active = sources.is_shadow or await _is_other_controller_active(cluster, location, namespace)
+    api_problem = await _find_api_problem(cluster, sources, metric)
+    if is_other_active and api_problem:
+        return InstallationCheck(api_problem)
+    if metric.value_reason and not metric.queries.items() <= sources.queries.get(namespace, {}).items():
+        obstacle = "an administrator must add the query with the command above; then run this command again"
+        return InstallationCheck(obstacle, await _build_upgrade(cluster, namespace, metric))
+
+    if metric.value_reason:
+        sources = replace(sources, query_annotations=True, serves_annotations=True)
+    if obstacle := sources.find_obstacle(metric.family, is_other_controller_active=bool(is_other_active)):
+        return InstallationCheck(obstacle)
+    problem_if_other = api_problem or sources.find_obstacle(metric.family, is_other_controller_active=True)
+    if is_other_active is None and problem_if_other:
+        return InstallationCheck(warning=f"if the built-in HPA controller still runs: {problem_if_other}")
+    return InstallationCheck()
+
+
+async def _check_without_installation(
+    cluster: ClusterAccess, namespace: str, metric: DerivedMetric
+) -> InstallationCheck:
+    if not cluster.is_forbidden:
+        return InstallationCheck(
+            f"only hpa-controller reads the query; install it with prometheus.url ({cluster.problem})"
+        )
+    if not metric.value_reason:
+        return InstallationCheck(
+            warning="you may not read the installation, so check the result with `kubectl describe hpa`"
+        )
+    obstacle = (
+        "ask an administrator to run the command above; you may not see whether that is done, "
+        "so then add `--dry-run -o yaml` and apply the output"
+    )
+    return InstallationCheck(obstacle, await _build_upgrade(cluster, namespace, metric))
+
+
+async def _is_other_controller_active(
+    cluster: ClusterAccess, location: ControllerLocation, namespace: str
+) -> bool | None:
+    """Return whether another controller manages the HPAs of a namespace, or None if no HPA shows it yet."""
+    try:
+        async with connect_controller(location, (cluster.connection, cluster.client)) as controller:
+            _, response = await get_json(controller, TOP_PATH, TopResponse)
+    except (UnreachableError, ResponseError):
+        return None
+    rows = [row for row in response.rows if row.synced_s is not None]
+    if not rows:
+        return None
+    # The built-in controller manages all namespaces or none, but each namespace has its own mode.
+    is_shadow = any(row.not_written == "shadow" for row in rows if row.namespace == namespace)
+    return is_shadow or any(row.not_written == "foreign-writer" for row in rows)
+
+
+async def _find_api_problem(cluster: ClusterAccess, sources: Sources, metric: DerivedMetric) -> str:
+    """Return why the metrics API that the built-in controller needs does not lead to this installation, or ""."""
+    api = f"the built-in controller reads this metric from {metric.family}.metrics.k8s.io"
+    is_served = metric.family in sources.served_families
+    try:
+        found = await cluster.get("apis", "apiregistration.k8s.io", "v1", "apiservices", _API_SERVICES[metric.family])
+    except NotFound:
+        return (
+            f"{api}, which is not registered; set the chart value metricsApi.createApiServices=true"
+            if is_served
+            else ""
+        )
+    except ApiError:
+        return ""
+
+    name = get_field(found, "spec.service.name", str)
+    if name and (not is_served or find_tool(name) is not None):
+        owner = f"{get_field(found, 'spec.service.namespace', str)}/{name}"
+        return f"{api}, which the Service {owner} provides, and a cluster has only one server for each API"
+    for condition in get_field(found, "status.conditions", list):
+        if condition.get("type") == "Available" and condition.get("status") == "False":
+            return f"{api}, which is unavailable ({condition.get('reason')})"
+    return ""
+
+
+async def _build_upgrade(cluster: ClusterAccess, namespace: str, metric: DerivedMetric) -> Command:
+    """Build the command that adds a metric's queries to the release, and keeps all other values."""
+    installed_in = cluster.sources.namespace if cluster.sources and cluster.sources.namespace else "hpa-system"
+    release = await _find_release(cluster, installed_in)
+    arguments = [
+        "helm",
+        "upgrade",
+        release,
+        f"charts/{_CHART}",
+        f"--namespace={installed_in}",
+        "--reuse-values",
+        "--wait",
+    ]
+    for name, query in metric.queries.items():
+        arguments += ("--set-json", f"{format_value_path(namespace, name)}={json.dumps(query)}")
+    return Command(tuple(arguments))
+
+
+async def _find_release(cluster: ClusterAccess, namespace: str) -> str:
+    """Return the name of the only release in a namespace, or else the name that the guides use."""
+    releases = set()
+    with suppress(ApiError):
+        path = ("apis", "apps", "v1", "namespaces", namespace, "deployments")
+        listed = await cluster.get(*path, labelSelector=f"app.kubernetes.io/name={_CHART}")
+        for deployment in get_field(listed, "items", list):
+            releases.add(get_field(deployment, "metadata.annotations", dict).get(HELM.source_keys[0], ""))
+    release = releases.pop() if len(releases) == 1 else ""
+    return release if release[:1].isalnum() else _CHART

@@ -1,0 +1,224 @@
+"""Find the scrape targets behind a selection, and decide whether an absent series means that there is no load."""
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from controller.metrics.prometheus.promql.selectors import Matcher
+from controller.tools.resolver.model import (
+    HealthSeries,
+    Plan,
+    ScaleTarget,
+    ScrapeTargets,
+    Selection,
+    Series,
+    UnresolvedError,
+    escape,
+    get_shared_labels,
+    list_values,
+    match_any,
+    matches,
+)
+from controller.tools.resolver.ownership import VOLATILE_LABEL, get_scraped_namespace_label
+from controller.tools.resolver.rendering import match_pods
+from controller.tools.resolver.samples import has_gap, has_own_timestamps, measure_longest_interval_s
+
+HEALTH_NAMES: Final = ".+_(up|last_scrape_error)"
+"""The names under which exporters report whether they could read their backend."""
+
+_APP_LABELS: Final = ("service", "kubernetes_name", "app_kubernetes_io_name", "app", "name")
+"""Target labels that tell the programs of a shared job apart, as with scraping by annotation."""
+
+_POD_LABELS: Final = ("pod", "kubernetes_pod_name")
+_GENERATED_SUFFIX: Final = re.compile(r"(-[4-9bcdf]{6,10})?-[a-z0-9]{5}$|-[0-9]+$")
+_DELAY_MAX_S: Final = 270
+"""Prometheus looks back five minutes."""
+
+
+def add_targets(
+    plan: Plan, workload: ScaleTarget, ups: Sequence[Series], health: Mapping[str, Sequence[Series]]
+) -> Plan:
+    """Return a plan with its scrape targets. A total that is derived also gets their matchers.
+
+    Args:
+        plan: The plan so far.
+        workload: The workload.
+        ups: The `up` series of the selected jobs. Those of the selected instances need their recent samples.
+        health: The series of those jobs whose names match `HEALTH_NAMES`, by name.
+
+    Raises:
+        UnresolvedError: The exporter dates its samples so far back that a query finds none.
+    """
+    selection = plan.selection
+    sources = {item.source for item in selection.series}
+    own = [up for up in ups if up.source in sources]
+    if not own:
+        return plan
+
+    plan = replace(plan, is_scraped=True)
+    if all(has_own_timestamps(selection.series, up) for up in own):
+        _check_delay(selection, own)
+        interval_s = max(plan.interval_s, measure_longest_interval_s(selection.series))
+        plan = replace(plan, has_own_timestamps=True, interval_s=interval_s)
+        if not plan.is_counter:  # The guard counts only scrapes.
+            plan = replace(plan, interval_s=measure_longest_interval_s(own) or interval_s)
+
+    if selection.pod_label and not selection.is_written:
+        targets = _find_pod_targets(selection, workload, own, ups)
+    else:
+        targets = _find_exporter(selection, workload, own, ups)
+    if targets is None:
+        return plan
+    return replace(plan, targets=replace(targets, health=_find_health(selection.given.name, own, health)))
+
+
+def _check_delay(selection: Selection, own: Sequence[Series]) -> None:
+    scraped_s = max(up.samples[-1][0] for up in own)
+    delay_s = scraped_s - max(item.samples[-1][0] for item in selection.series)
+    if delay_s > _DELAY_MAX_S and not selection.is_written:
+        raise UnresolvedError(
+            f"the exporter dates its samples {delay_s / 60:.0f} minutes back, so a query soon finds none; "
+            "turn its timestamps off, or use --query with an offset"
+        )
+
+
+def _find_pod_targets(
+    selection: Selection, workload: ScaleTarget, own: Sequence[Series], ups: Sequence[Series]
+) -> ScrapeTargets | None:
+    """Return the targets if the pods themselves are scraped. The matchers fit the other workloads of the namespace."""
+    label = selection.pod_label
+    pods = {pod.name for pod in workload.pods}
+    if selection.is_joined or label not in selection.target_labels or not all(up.get(label) for up in own):
+        return None
+    matchers = [item for item in selection.matchers if item.label in selection.target_labels]
+    matchers.append(Matcher(label, "!=", ""))
+
+    # The target of a sidecar must not vouch for an application that is not scraped.
+    jobs = list_values(own, "job")
+    if any(up.get(label) in pods and up.get("job") not in jobs for up in ups):
+        matchers.append(match_any("job", jobs))
+    return ScrapeTargets(tuple(matchers), tuple(own))
+
+
+def _find_exporter(
+    selection: Selection, workload: ScaleTarget, own: Sequence[Series], ups: Sequence[Series]
+) -> ScrapeTargets:
+    """Return the targets of a total, with matchers that also fit the exporter's future pods."""
+    shared = get_shared_labels(own)
+    matchers = [match_any("job", list_values(own, "job"))]
+    if label := get_scraped_namespace_label(shared):
+        matchers.append(Matcher(label, "=", shared[label]))
+    matchers += (
+        item for item in selection.matchers if item.label in shared and all(matches(item, up.labels) for up in own)
+    )
+    if selection.pod_label in selection.target_labels:
+        matchers.append(match_pods(workload, selection.pod_label))
+    elif not selection.owner_label:
+        matchers += _identify_program(shared, own)
+
+    found = [up for up in ups if all(matches(item, up.labels) for item in matchers)]
+    for label, value in shared.items():
+        narrower = [up for up in found if up.get(label) == value]
+        if len(narrower) < len(found) and not VOLATILE_LABEL.search(label):
+            matchers.append(Matcher(label, "=", value))
+            found = narrower
+
+    if not selection.owner_label and not selection.is_written:
+        _pin_exporter(selection, matchers)
+    # Targets without Kubernetes labels may be different programs.
+    is_one_program = bool(selection.owner_label) or any(label in shared for label in _APP_LABELS)
+    is_one_program |= any(own[0].get(label) for label in _POD_LABELS)
+    is_exclusive = is_one_program or len(found) == len(own)
+    return ScrapeTargets(tuple(dict.fromkeys(matchers)), tuple(found), is_exclusive)
+
+
+def _identify_program(shared: Mapping[str, str], own: Sequence[Series]) -> list[Matcher]:
+    """Return the matcher that separates an exporter from the other programs of its job, unless the job is its own."""
+    job = shared.get("job", "")
+    for label in _APP_LABELS:
+        if label in shared:
+            return [] if job.endswith(shared[label]) else [Matcher(label, "=", shared[label])]
+    for label in _POD_LABELS:
+        stems = {_GENERATED_SUFFIX.sub("", up.get(label)) for up in own}
+        stem = os.path.commonprefix(sorted(stems)).rstrip("-")  # noqa: RUF071  # These are names, not paths.
+        is_generated = stems.isdisjoint(list_values(own, label))
+        if stem and is_generated and not job.endswith(stem):
+            return [Matcher(label, "=~", f"{escape(stem)}-.+")]
+    return []
+
+
+def _pin_exporter(selection: Selection, matchers: Sequence[Matcher]) -> None:
+    """Restrict a total to the guarded targets, so that a neighbor that exports the same name does not count."""
+    for matcher in matchers:
+        is_satisfied = all(matches(matcher, item.labels) for item in selection.series)
+        if is_satisfied and not selection.selector.mentions(matcher.label):
+            selection.keep(matcher)
+
+
+def _find_health(name: str, own: Sequence[Series], health: Mapping[str, Sequence[Series]]) -> tuple[HealthSeries, ...]:
+    """Return the series with which all the exporters report on their backend."""
+    sources = {up.source for up in own}
+    target_labels = {label for up in own for label in up.labels}
+    found = []
+    for health_name, series in sorted(health.items()):
+        reported = [item for item in series if item.source in sources]
+        if {item.source for item in reported} != sources or health_name == name:
+            continue
+        if not health_name.endswith("_up"):
+            # Some exporters always report an error for a collector that the metric does not need.
+            if not any(item.value for item in reported):
+                found.append(HealthSeries(health_name, 0))
+            continue
+        # A series with labels of its own, such as `haproxy_server_up`, describes one of many things.
+        is_single = all(item.labels.keys() <= target_labels for item in reported)
+        if is_single or health_name.removesuffix("_up") == name.partition("_")[0]:
+            found.append(HealthSeries(health_name, 1))
+    return tuple(found)
+
+
+def decide_zero(plan: Plan, is_absent_zero: bool | None) -> Plan:  # noqa: FBT001
+    """Decide whether an absent series reads as 0, unless the user said so. Raise UnresolvedError if it cannot."""
+    selection = plan.selection
+    if is_absent_zero is None:
+        is_absent_zero = _infer_zero(plan)
+    elif is_absent_zero and plan.targets is None:
+        if selection.pod_label:
+            problem = "no `up` series lists the pods, so a query cannot give a pod without a series the value 0"
+            raise UnresolvedError(problem, [("--absent-as-zero=false",)])
+        selection.warnings.append("an absent series reads as 0 even while monitoring fails, because it has no `up`")
+    if is_absent_zero and plan.targets is not None:
+        selection.evidence.append("an absent series reads as 0 while its exporter works")
+    return replace(plan, is_absent_zero=is_absent_zero)
+
+
+def _infer_zero(plan: Plan) -> bool:
+    selection = plan.selection
+    targets = plan.targets
+    ups = targets.up if targets and not plan.has_own_timestamps else ()
+    was_absent = any(_has_own_gap(selection, up) for up in ups)
+    if selection.owner_label and not plan.is_counter:
+        if was_absent:
+            selection.warnings.append(
+                f"{selection.given.name} is sometimes absent; that is not read as 0, because a silent pod may be "
+                "saturated; add --cpu as a second metric, or pass --absent-as-zero=true if it means idle"
+            )
+        return False
+
+    # A counter with labels does not exist until its first event, and many exporters omit an empty queue.
+    can_be_absent = was_absent or bool(selection.dimensions)
+    if plan.is_average or not can_be_absent or plan.has_own_timestamps:
+        return False
+    if targets is None or not targets.is_exclusive:
+        if not selection.pod_label:
+            selection.warnings.append(
+                "an absent series is not read as 0, because no `up` series shows that its exporter runs"
+            )
+        return False
+    return True
+
+
+def _has_own_gap(selection: Selection, up: Series) -> bool:
+    return any(item.source == up.source for item in selection.series) and has_gap(selection.series, up)

@@ -1,0 +1,414 @@
+"""Derive a metric for every set-up, and evaluate it through every event on a real Prometheus.
+
+The series are written in advance, so nothing depends on the machine's speed. The algorithm runs without a stabilization
+window, which would hide short faults.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import functools
+import os
+from contextlib import AsyncExitStack
+from typing import TYPE_CHECKING, NamedTuple
+
+import aiohttp
+import pytest
+import pytest_asyncio
+from msgspec.structs import replace
+
+from controller.algorithm.history import History
+from controller.algorithm.record import SyncInputs
+from controller.api.codec.autoscalers import parse_spec
+from controller.api.observed import Observation, ReadFailure, Readiness
+from controller.api.spec import Autoscaler, Reference
+from controller.metrics.options import ServerSettings, SourceSettings
+from controller.metrics.prometheus.promql.queries import parse_query
+from controller.metrics.prometheus.server import PrometheusServer
+from controller.tools.resolver.candidates import choose_rows, rank_series
+from controller.tools.resolver.create import CreateRequest, define_metric, run_checked
+from controller.tools.resolver.definition import DerivedMetric
+from controller.tools.resolver.model import Overrides, ScaleTarget, UnresolvedError
+from controller.tools.resolver.resolver import Resolver
+from controller.tools.resolver.trial import TrialRunner
+from controller.util.clock import SystemClock
+from tests.e2e.prometheus import remote_write
+from tests.e2e.prometheus.events import (
+    END_S,
+    EVENTS,
+    FAULT_S,
+    LOAD,
+    REPLICAS,
+    STEP_S,
+    Event,
+    Key,
+    Simulation,
+    list_members,
+)
+from tests.e2e.prometheus.layouts import TARGET
+from tests.e2e.prometheus.pinning_proxy import PinningProxy
+from tests.e2e.prometheus.programs import Prometheus
+from tests.e2e.prometheus.reviews import review_metric
+from tests.e2e.prometheus.setups import NATIVE_HISTOGRAM, Setup, generate_setups, load_captures
+from tests.support import builders as b
+from tests.support.kube_clients import connected_to
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterator, Mapping
+
+    from controller.kube.rest.client import RestClient
+
+CAPTURES = load_captures()
+SETUPS = {setup.name: setup for setup in (*CAPTURES, *generate_setups())}
+SAMPLE = ("micrometer", "otlp-exponential", "redis", "ingress-counter", "addresses-gauge", "per-node-counter")
+"""The set-ups for `make e2e`. `make e2e-long` sets ALL_SETUPS."""
+
+DELAY_MAX_S = 135
+"""The documented delay of a change at a scrape interval of 15 seconds."""
+
+_CACHE_LIFETIME_S = 5
+_FIRST_SYNC_S = -30
+_WORLD = "world"
+"""The label that separates the series of the events. Queries get it as they get `prometheus.queryMatchers`."""
+
+
+class Sync(NamedTuple):
+    """The count that the metrics ask for at a time, or None if the sync fails, and whether any metric failed."""
+
+    at_s: int
+    replicas: int | None
+    has_failure: bool
+
+
+@dataclasses.dataclass
+class Bench:
+    """A Prometheus in which the HPAs are created at `created_s`, and the events start at `event_s`."""
+
+    url: str
+    proxy: PinningProxy
+    client: RestClient
+    session: aiohttp.ClientSession
+    server: PrometheusServer
+    created_s: int
+    event_s: int
+    metrics: dict[str, tuple[DerivedMetric, int]] = dataclasses.field(default_factory=dict)
+
+    def open_resolver(self, at_s: int, world: str = "") -> Resolver:
+        self.proxy.moment_s = at_s
+        settings = SourceSettings(prometheus=ServerSettings(self.proxy.url, timeout_s=300), query_annotations=True)
+        policy = replace(settings.query_policy, matchers=((_WORLD, world),) if world else ())
+        return Resolver(replace(settings, query_policy=policy), self.server)
+
+    async def create(self, setup: Setup) -> tuple[DerivedMetric, int]:
+        """Return the metric that `create` derives, and the number of questions that it asks."""
+        workload = build_workload(setup, Event(), 0)
+        resolver = self.open_resolver(self.created_s)
+        request = CreateRequest(selector=setup.metric if "." not in setup.series else f'{{"{setup.metric}"}}')
+        for questions in range(3):
+            try:
+                metric = await define_metric(resolver, workload, request)
+                trial = await run_checked(TrialRunner(resolver, self.client, workload), metric, str(TARGET))
+            except UnresolvedError as error:
+                request = answer(request, error, setup)
+                continue
+            assert (trial.proposed, trial.is_guard_closed) == (REPLICAS, False), (setup.name, metric)
+            assert trial.per_pod == pytest.approx(LOAD / REPLICAS, rel=0.02), (setup.name, metric.query)
+            return metric, questions
+        raise AssertionError(f"{setup.name}: too many questions")
+
+    async def store(self, setup: Setup, event: Event, world: str) -> Simulation:
+        simulation = Simulation(setup, event)
+        series = {}
+        for key, samples in simulation.series.items():
+            labels = move(key, setup) if event.moves_namespace else key
+            series[labels | {(_WORLD, world)}] = [(self.event_s + at_s, value) for at_s, value in samples]
+        await remote_write.write(self.url, series, [NATIVE_HISTOGRAM])
+        return simulation
+
+    async def evaluate(self, query: str, forced: Mapping[str, str]) -> dict[int, dict[str, float]]:
+        """Return a query's values by the time since the event and by pod."""
+        params = {"query": parse_query(query, tuple(forced.items())).text, "step": str(STEP_S)}
+        params |= {"start": str(self.event_s + _FIRST_SYNC_S - _CACHE_LIFETIME_S), "end": str(self.event_s + END_S)}
+        async with self.session.post(f"{self.url}/api/v1/query_range", data=params) as response:
+            body = await response.json()
+        assert body["status"] == "success", (query, body)
+        values: dict[int, dict[str, float]] = {}
+        for series in body["data"]["result"]:
+            for at_s, value in series["values"]:
+                values.setdefault(at_s - self.event_s, {})[series["metric"].get("pod", "")] = float(value)
+        return values
+
+    async def run(self, setup: Setup, metric: DerivedMetric, event: Event, world: str) -> list[Sync]:
+        """Return every possible sync. Through the served APIs, a total can be older than its guard."""
+        forced = {_WORLD: world}
+        if not metric.value_reason:
+            forced["namespace"] = "moved" if event.moves_namespace else setup.namespace
+        elif event.moves_namespace:  # Only the HPAs of one namespace can read a chart value.
+            forced[_WORLD] = "none"
+        values = await self.evaluate(metric.query, forced)
+        guards = await self.evaluate(metric.guard, forced) if metric.guard else None
+
+        syncs = []
+        for at_s in range(_FIRST_SYNC_S, END_S, STEP_S):
+            for read_s in (at_s, at_s - _CACHE_LIFETIME_S) if guards is not None else (at_s,):
+                if 0 <= at_s < event.outage_s or 0 <= read_s < event.outage_s:
+                    continue
+                pods = [member.name for member in list_members(setup, event, at_s)]
+                found = values.get(read_s, {})
+                amounts = (
+                    [found.get(pod) for pod in pods] if metric.is_per_pod else [sum(found.values()) if found else None]
+                )
+                rounded = tuple(None if amount is None else round(amount * 10) * 100 for amount in amounts)
+                is_open = None if guards is None else at_s in guards
+                syncs.append(Sync(at_s, *decide(rounded, is_guard_open=is_open, is_per_pod=metric.is_per_pod)))
+        return syncs
+
+
+@functools.cache
+def decide(
+    values_milli: tuple[int | None, ...], *, is_guard_open: bool | None, is_per_pod: bool
+) -> tuple[int | None, bool]:
+    """Return what the algorithm asks for, and whether a metric failed. `is_guard_open` is None without a guard."""
+    metric = DerivedMetric("load", "", is_per_pod, guard="" if is_guard_open is None else "guard")
+    spec = parse_spec({"scaleTargetRef": {}, "maxReplicas": 1000, "metrics": metric.build_metrics(str(TARGET))})
+    pods = b.pods(len(values_milli) if is_per_pod else REPLICAS)
+    missing = ReadFailure("no value")
+    present = [value for value in values_milli if value is not None]
+    reading = b.samples(*values_milli) if is_per_pod else b.series(*present)
+    readings = [reading if present else missing]
+    if is_guard_open is not None:
+        readings.append(b.series(0) if is_guard_open else missing)
+    observation = Observation(b.scale(REPLICAS), pods=pods, readings=tuple(readings))
+    inputs = SyncInputs(Autoscaler("shop", "web", spec), observation, History(recommendations=()), b.now())
+    evaluation = inputs.decide().evaluation
+    assert evaluation is not None
+    return evaluation.replicas, missing in readings
+
+
+def build_workload(setup: Setup, event: Event, at_s: int) -> ScaleTarget:
+    members = list_members(setup, event, at_s)
+    return ScaleTarget(
+        setup.namespace,
+        Reference(setup.kind, setup.workload, "apps/v1"),
+        b.scale(REPLICAS),
+        tuple(replace(b.pod(member.name), ready=Readiness("True", 0)) for member in members),
+        {member.address: member.name for member in members},
+        (setup.workload,),
+    )
+
+
+def answer(request: CreateRequest, error: UnresolvedError, setup: Setup) -> CreateRequest:
+    """Take the printed choice that a user who knows the set-up would take."""
+    choices = [choice for choice in error.choices if setup.answer and setup.answer in choice[1]]
+    choices += (choice for choice in error.choices if choice == ("--target-type", "AverageValue"))
+    assert choices, (setup.name, str(error), error.choices)
+    flags = dict(zip(choices[0][::2], choices[0][1::2], strict=True))
+    if "--target-type" in flags:
+        request = replace(request, overrides=Overrides("AverageValue"))
+    if "--metric" in flags or "--query" in flags:
+        request = replace(request, selector=flags.get("--metric", ""), query=flags.get("--query", ""))
+    return request
+
+
+def move(key: Key, setup: Setup) -> Key:
+    """Return the labels that a series has if everything in the workload's namespace is installed in another one."""
+    return frozenset(
+        (name, value if name == "__name__" else value.replace(setup.namespace, "moved")) for name, value in key
+    )
+
+
+def generate_unrelated() -> Iterator[tuple[Key, bool]]:
+    """Yield the series that surround the captures, and whether each is a rising counter."""
+    broker = {"job": "rabbitmq", "namespace": "mq", "pod": "rabbitmq-0", "instance": "10.244.200.1:15692"}
+    proxy = {"job": "haproxy", "namespace": "ingress", "pod": "haproxy-1", "instance": "10.244.200.5:9101"}
+    cache = {"job": "redis", "namespace": "jobs", "pod": "redis-1", "instance": "10.244.200.2:9121"}
+    for number in range(60):
+        yield frozenset((broker | {"__name__": f"rabbitmq_queue_stat{number}", "queue": "audit"}).items()), False
+        yield frozenset((cache | {"__name__": f"redis_stat{number}"}).items()), number % 3 == 0
+        for backend in ("shop_catalog_8080", "shop_svc_reviews_http"):
+            name = f"haproxy_backend_{'queue' if number % 6 == 0 else 'bytes'}{number}_total"
+            yield frozenset((proxy | {"__name__": name, "proxy": backend}).items()), number % 2 == 1
+        for setup in CAPTURES:
+            member = list_members(setup, Event(), 0)[0]
+            own = {
+                "namespace": setup.namespace,
+                "pod": member.name,
+                "job": "runtime",
+                "instance": f"{member.address}:1",
+            }
+            if setup.is_counter and number < 45:
+                name = f"a_debugging_request_stat{number}" if number % 9 else f"a_allocations{number}_total"
+                yield frozenset((own | {"__name__": name}).items()), number % 9 == 0
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="session")
+async def bench(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Bench]:
+    """Load all set-ups together, beside unrelated series, and create an HPA for each."""
+    directory = tmp_path_factory.mktemp("events")
+    created_s = SystemClock().now().wall_ns // 10**9 // 60 * 60 - 1800
+    series: dict[Key, remote_write.Samples] = {}
+    for setup in SETUPS.values():
+        for key, samples in Simulation(setup, Event(), -300, 0).series.items():
+            is_shared = key in series and dict(key)["__name__"] != "up"  # Two set-ups have one proxy.
+            if not is_shared or (samples[-1][1] or 0) < (series[key][-1][1] or 0):
+                series[key] = [(created_s + at_s, value) for at_s, value in samples]
+    for key, is_rising in generate_unrelated():
+        series[key] = [(created_s + at_s, (at_s + 200) * is_rising) for at_s in range(-150, 0, 15)]
+
+    async with AsyncExitStack() as stack:
+        enter = stack.enter_async_context
+        prometheus = await enter(Prometheus.start(directory, directory / "log", flags=remote_write.RECEIVER_FLAGS))
+        await remote_write.write(prometheus.url, series, [NATIVE_HISTOGRAM])
+        proxy = await enter(PinningProxy.start(prometheus.url, created_s))
+        proxy.types = {setup.series: "counter" if setup.is_counter else "gauge" for setup in SETUPS.values()}
+        server = PrometheusServer(ServerSettings(proxy.url, timeout_s=300))
+        stack.push_async_callback(server.close)
+        client = await enter(connected_to("http://127.0.0.1:1"))
+        session = await enter(aiohttp.ClientSession())
+        found = Bench(prometheus.url, proxy, client, session, server, created_s, created_s + 900)
+        yield found
+
+
+async def get_metric(bench: Bench, name: str) -> DerivedMetric:
+    """Create all HPAs before the first event is stored, because listings of series cannot be limited to a time."""
+    if not bench.metrics:
+        bench.metrics = {setup.name: await bench.create(setup) for setup in SETUPS.values()}
+    return bench.metrics[name][0]
+
+
+def find_faults(event: Event, syncs: list[Sync], *, can_scale_up: bool = True) -> list[str]:
+    """Compare the syncs with the count that the load needs."""
+    faults = []
+    needed = {0: 0, 1: REPLICAS}.get(int(event.load_factor), round(LOAD * event.load_factor / TARGET))
+    for sync in syncs:
+        is_changed = 0 <= sync.at_s < FAULT_S + DELAY_MAX_S
+        allowed = sorted((REPLICAS, needed if is_changed else REPLICAS))
+        if sync.replicas is not None and not allowed[0] <= sync.replicas <= allowed[1] * 1.05:
+            faults.append(f"asks for {sync.replicas} at {sync.at_s}s")
+
+    settled = [sync.replicas for sync in syncs if DELAY_MAX_S <= sync.at_s < FAULT_S]
+    if needed < REPLICAS and set(settled) != {needed}:
+        faults.append(f"does not follow the load down: {set(settled)}")
+    if needed > REPLICAS and can_scale_up and not all(replicas and replicas > REPLICAS for replicas in settled):
+        faults.append(f"does not follow the load up: {set(settled)}")
+
+    is_permanent = event.moves_namespace or event.interval_s != Event().interval_s
+    healthy = [sync for sync in syncs if event == Event() or sync.at_s >= FAULT_S + DELAY_MAX_S]
+    if not is_permanent:
+        faults += (f"fails at {sync.at_s}s" for sync in healthy if sync.has_failure or sync.replicas != REPLICAS)
+    return faults[:3]
+
+
+def get_limit(setup: Setup, metric: DerivedMetric, event: Event, simulation: Simulation) -> str:
+    """Return what `doctor` must say about a pair for which no query can stay right, or ""."""
+    is_partial_total = not metric.is_per_pod and simulation.source_count > 1
+    if event.hides == "one" and is_partial_total and "queue" not in setup.name:
+        return "left discovery" if simulation.has_exporter else "is not scraped"
+    return ""
+
+
+@pytest.mark.parametrize("name", SETUPS if os.environ.get("ALL_SETUPS") else SAMPLE)
+async def test_no_event_moves_the_replicas_away_from_the_right_count(bench: Bench, name: str) -> None:
+    setup = SETUPS[name]
+    metric = await get_metric(bench, name)
+    faults = {}
+    for event_name, event in EVENTS.items():
+        world = f"{name}/{event_name}"
+        simulation = await bench.store(setup, event, world)
+        syncs = await bench.run(setup, metric, event, world)
+        is_own_gauge = not setup.is_counter and any(plan.selection.owner_label for plan in metric.plans)
+        if event.is_rolled_out and is_own_gauge:
+            # No query can help this pair: the pods' samples are from different moments, with different pod counts.
+            during = [sync for sync in syncs if 0 <= sync.at_s < DELAY_MAX_S]
+            assert {sync.replicas for sync in during} <= {None, REPLICAS - 1, REPLICAS, REPLICAS + 1}
+            syncs = [sync for sync in syncs if sync not in during]
+        found = find_faults(event, syncs, can_scale_up=simulation.source_count > 1)
+        if limit := get_limit(setup, metric, event, simulation):
+            at_s = FAULT_S - STEP_S
+            resolver = bench.open_resolver(bench.event_s + at_s, world)
+            review = await review_metric(resolver, bench.client, build_workload(setup, event, at_s), metric)
+            found = [] if any(limit in item.text for item in review.findings) else [f"doctor says {review}"]
+        if found:
+            faults[event_name] = found
+    assert not faults, (metric.query, metric.guard)
+
+
+@pytest.mark.parametrize("name", SETUPS)
+async def test_doctor_reports_nothing_about_a_created_hpa(bench: Bench, name: str) -> None:
+    metric = await get_metric(bench, name)
+    workload = build_workload(SETUPS[name], Event(), 0)
+    review = await review_metric(bench.open_resolver(bench.created_s), bench.client, workload, metric)
+    assert (review.findings, review.skipped) == ([], "")
+
+
+@pytest.mark.parametrize(
+    ("name", "event_name", "code", "text"),
+    [
+        ("ingress-counter", "one target down", "prometheus-target-down", "cannot scrape proxy-0"),
+        ("redis", "one target down", "prometheus-target-down", "cannot scrape redis-84dd9958d5-8pxgw"),
+        ("redis", "backend down", "prometheus-target-down", "redis_up is 0"),
+        ("redis", "all targets leave", "prometheus-target-down", "no scrape target"),
+        ("redis", "load stops", "", ""),
+        ("django", "one target down", "prometheus-target-down", "cannot scrape admin-"),
+        ("django", "all targets leave", "prometheus-target-down", "no longer has a target"),
+        ("django", "longer interval", "prometheus-no-data", "one every 60s"),
+        ("traefik", "longer interval", "prometheus-no-data", "one every 60s"),
+        ("postgres", "longer interval", "prometheus-no-data", "one every 60s"),
+        ("postgres", "exporter rollout", "", ""),
+        ("postgres", "exporter replica", "", ""),
+        ("traefik", "exporter rollout", "", ""),
+        ("gunicorn-service-annotation", "workload rollout", "", ""),
+    ],
+)
+async def test_doctor_names_the_fault(bench: Bench, name: str, event_name: str, code: str, text: str) -> None:
+    setup = SETUPS[name]
+    event = EVENTS[event_name]
+    metric = await get_metric(bench, name)
+    world = f"doctor/{name}/{event_name}"
+    await bench.store(setup, event, world)
+    at_s = END_S - STEP_S if event_name == "longer interval" else FAULT_S - STEP_S
+    resolver = bench.open_resolver(bench.event_s + at_s, world)
+    review = await review_metric(resolver, bench.client, build_workload(setup, event, at_s), metric)
+    assert [(item.code, text in item.text) for item in review.findings] == ([(code, True)] if code else []), review
+
+
+async def test_captures_need_at_most_one_question_and_pushed_totals_get_a_warning(bench: Bench) -> None:
+    await get_metric(bench, "redis")
+    asked = {setup.name for setup in CAPTURES if bench.metrics[setup.name][1]}
+    assert asked == {"caddy"}
+    assert max(questions for _, questions in bench.metrics.values()) == 1
+    warned = {name for name, (metric, _) in bench.metrics.items() if any("guard" in text for text in metric.warnings)}
+    assert warned == {"pushgateway", "recording-rule"}
+
+
+async def test_wanted_metric_is_among_the_first_ten_rows(bench: Bench) -> None:
+    async def is_listed(setup: Setup, text: str = "") -> bool:
+        ranked = await rank_series(bench.open_resolver(bench.created_s), build_workload(setup, Event(), 0), text)
+        return setup.series in [selector.name for selector in choose_rows(ranked, is_search=bool(text))[:10]]
+
+    missing = [setup for setup in CAPTURES if not await is_listed(setup)]
+    # Nothing links a queue of a broker in another namespace to its worker.
+    assert [setup.name for setup in missing] == ["rabbitmq-per-object", "vm-rabbitmq-aggregated"]
+    assert await asyncio.gather(*(is_listed(setup, "orders") for setup in missing)) == [True, True]
+
+
+@pytest.mark.parametrize(
+    ("name", "event_name", "query"),
+    [
+        ("django", "long outage", 'sum by (pod) (rate(SERIES[1m])) or 0 * (min by (pod) (up{job="admin"}) == 1)'),
+        ("django", "short restart", "sum by (pod) (rate(SERIES[1m]))"),
+        ("gunicorn-service-annotation", "one target down", 'sum(rate(SERIES{app="search"}[1m]))'),
+        ("postgres", "exporter rollout", 'sum(SERIES{kind="report"})'),
+        ("redis", "load stops", 'sum(SERIES{key="queue:emails"})'),
+        ("redis", "backend down", 'sum(SERIES{key="queue:emails"}) or (vector(0) and on () min(up{job="redis"}) == 1)'),
+        ("celery", "neighbor", 'sum(SERIES{queue_name="video"})'),
+    ],
+)
+async def test_queries_of_version_0_4_fail(bench: Bench, name: str, event_name: str, query: str) -> None:
+    setup = SETUPS[name]
+    await get_metric(bench, name)
+    world = f"old/{name}/{event_name}"
+    await bench.store(setup, EVENTS[event_name], world)
+    metric = DerivedMetric("load", query.replace("SERIES", setup.series), is_per_pod="by (pod)" in query)
+    assert find_faults(EVENTS[event_name], await bench.run(setup, metric, EVENTS[event_name], world))
