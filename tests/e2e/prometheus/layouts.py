@@ -54,7 +54,7 @@ class Scene:
 
     Attributes:
         replicas: The right count. The load is half a replica less, which no tolerance confuses with another count.
-        parts: The labels that divide each series. Equal parts are as likely as unequal ones.
+        parts: The labels that divide each series. Counters that are exactly equal would raise a question.
         copy: How each target is scraped a second time, or "".
         is_gappy: Whether only some pods get load, and the others export nothing.
         is_crowded: Whether a stranger exports so many series of this name that the resolver cannot read all.
@@ -221,7 +221,7 @@ def generate_scenes(seed: int, namespaces: Sequence[str]) -> list[Scene]:
         is_queue = "queue" in layout
         is_counter = layout in _COUNTERS or (not is_queue and rng.random() < 0.5)
         label = "partition" if is_queue else rng.choice(("code", "endpoint", "model_name"))
-        shares = rng.choice(((1.0,), (0.5, 0.5), (0.7, 0.2, 0.1)))
+        shares = rng.choice(((1.0,), (0.52, 0.48), (0.7, 0.2, 0.1)))
         name = rng.choice(("app{}_work", "app{}_work_total", "app{}:work", "app{}_work_count")).format(
             f"{seed}x{index}"
         )
