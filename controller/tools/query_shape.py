@@ -197,7 +197,7 @@ class QueryShape:
         ]
         names = (item.value for item in matchers if item.label == NAME and item.operator == "=")
         name = node.name or next(names, "")
-        self.has_offset |= node.offset is not None
+        self.has_offset |= node.offset is not None and not use.is_auxiliary
         if not name:
             self.keeps_unit = False
             return "series"

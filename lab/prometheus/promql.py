@@ -136,17 +136,20 @@ class _Evaluator:
                 raise UnsupportedPromQLError(f"the expression {node}")
 
     def select_range(self, matrix: ast.MatrixSelector) -> Matrix:
-        if matrix.vector_selector.offset:
-            raise UnsupportedPromQLError(f"the offset of the range {matrix}")
-        start_s = self._at_s - matrix.range.total_seconds()
+        end_s = self._shift(matrix.vector_selector)
+        start_s = end_s - matrix.range.total_seconds()
         return {
             frozenset(series.labels.items()): samples
             for series in _select(matrix.vector_selector, self._store)
-            if (samples := list_values_within(series, start_s, self._at_s))
+            if (samples := list_values_within(series, start_s, end_s))
         }
 
+    def _shift(self, selector: ast.VectorSelector) -> float:
+        """Return the time at which a selector is evaluated."""
+        return self._at_s - (selector.offset.total_seconds() if selector.offset else 0)
+
     def _select_latest_samples(self, selector: ast.VectorSelector) -> Iterator[tuple[Labels, float, float]]:
-        at_s = self._at_s - (selector.offset.total_seconds() if selector.offset else 0)
+        at_s = self._shift(selector)
         for series in _select(selector, self._store):
             if sample := find_sample_at(series, at_s):
                 yield frozenset(series.labels.items()), *sample
@@ -164,7 +167,8 @@ class _Evaluator:
                 return _drop_names((labels, at_s) for labels, at_s, _ in self._select_latest_samples(selector))
             case "rate" | "increase", [ast.MatrixSelector() as matrix]:
                 range_s = matrix.range.total_seconds()
-                window = self._at_s - range_s, self._at_s
+                end_s = self._shift(matrix.vector_selector)
+                window = end_s - range_s, end_s
                 return _drop_names(
                     (labels, increase / (range_s if node.func.name == "rate" else 1))
                     for labels, samples in self.select_range(matrix).items()

@@ -252,11 +252,19 @@ def _propose(inputs: SyncInputs, index: int) -> int | None:
 def apply_reviews(findings: Sequence[Finding], reviews: Mapping[str, Review]) -> list[Finding]:
     """Add the findings of the reviews to those of the syncs. A review knows more about a fault that both report."""
     result = [replace(item, needs_review=False) for item in findings if item.about not in reviews]
-    for key, review in reviews.items():
-        own = [item for item in findings if item.about == key and not _is_replaced(item, review)]
-        result += (_complete(item, review) for item in own)
+    for key, whole_review in reviews.items():
+        own = [item for item in findings if item.about == key]
+        review = _drop_consequences(whole_review, own)
+        result += (_complete(item, review) for item in own if not _is_replaced(item, review))
         result += (replace(item, about=key, link=item.code.link) for item in review.findings)
     return result
+
+
+def _drop_consequences(review: Review, findings: Sequence[Finding]) -> Review:
+    """Drop the review's report of an empty result if a sync found the rule that causes it."""
+    if not any(item.code is Code.PROMETHEUS_NO_RULE for item in findings):
+        return review
+    return replace(review, findings=[item for item in review.findings if item.code is not Code.PROMETHEUS_NO_DATA])
 
 
 def _is_replaced(finding: Finding, review: Review) -> bool:

@@ -26,10 +26,12 @@ from controller.api.spec import (
 )
 from controller.kube.rest.client import RestClient
 from controller.metrics.prometheus.configured import ConfiguredQueries
+from controller.metrics.prometheus.matchers import Matchers, QueryError
 from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.selectors import Matcher, parse_series_selector
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.rules import AdapterRules
+from controller.metrics.prometheus.scope import UNRESTRICTED
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, Severity
 from controller.tools.diagnosis.prometheus import DERIVE, report_ignored_selector, report_unguarded
@@ -98,7 +100,7 @@ async def review_hpa(
                 )
             elif isinstance(readings[index], ReadFailure) and not _has_status(hpa, metric):
                 await reviewer.review_unknown()
-        except (PromqlError, SelectorError) as error:  # The query may use an extension of PromQL.
+        except (PromqlError, QueryError, SelectorError) as error:  # The query may use an extension of PromQL.
             review.skipped = f"the query for {name} was not examined: {error}"
     return review
 
@@ -194,7 +196,12 @@ class _MetricReviewer:
         """Look for the series of a failing metric that no query was sent for."""
         rules = self._inputs.rules or AdapterRules()
         stem = self._name.removesuffix("_per_second")
-        names = [series for _, series in guess_series((*rules.custom, *rules.external), self._name)]
+        guesses = list(guess_series((*rules.custom, *rules.external), self._name))
+        for rule, series in guesses:
+            query = Matchers(UNRESTRICTED, self._metric.metric.parse_selector()).render(rule.template, series, ["pod"])
+            if not QueryShape(query.text).keeps_unit:
+                return  # The HPA's target has the unit of the rule's result.
+        names = [series for _, series in guesses]
         matchers = [
             Matcher(item.key, "=", item.values[0])
             for item in self._metric.metric.parse_selector().requirements

@@ -316,7 +316,7 @@ def _explain_no_value(metric: DerivedMetric) -> UnresolvedError:
     for plan in metric.plans:
         selection = plan.selection
         name = selection.given.name
-        if plan.is_counter and max(len(item.samples) for item in selection.series) < COMPLETE_SCRAPES:
+        if plan.is_counter and max(len(item.samples) for item in selection.series) <= COMPLETE_SCRAPES:
             return UnresolvedError(f"{name} is too new for a rate; try again in {COMPLETE_SCRAPES * plan.interval_s}s")
         if not plan.is_counter and not plan.is_absent_zero and not selection.is_written:
             last = format_amount(round(max(item.value for item in selection.series) * 1000))

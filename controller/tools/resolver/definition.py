@@ -24,7 +24,7 @@ from controller.tools.resolver.model import (
     match_any,
 )
 from controller.tools.resolver.ownership import NAMESPACE_LABEL, get_scraped_namespace_label
-from controller.tools.resolver.rendering import PlanRenderer, count_guard_scrapes, get_guard_offset_s, match_pods
+from controller.tools.resolver.rendering import PlanRenderer, count_guard_scrapes, get_offset_s, match_pods
 
 _NAME_MAX: Final = 200
 
@@ -197,7 +197,7 @@ def add_guard(metric: DerivedMetric, sources: Iterable[tuple[Plan, PlanRenderer,
         if condition:
             conditions.append(condition)
             span_s = (count_guard_scrapes(plan, range_s) - 1) * plan.interval_s
-            delay_s = max(delay_s, span_s + get_guard_offset_s(plan))
+            delay_s = max(delay_s, span_s + get_offset_s(plan))
         if plan.targets is None or not condition:
             warnings.append(explain_missing_guard(plan, has_partial_guard=bool(condition)))
     guard = format_guard(conditions) if conditions else ""

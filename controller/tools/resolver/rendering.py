@@ -63,9 +63,13 @@ def get_margin_s(plan: Plan) -> int:
     return min(longest_s, max(1, plan.interval_s // 10, jitter_s))
 
 
-def get_guard_offset_s(plan: Plan) -> int:
-    """Return the offset of the second range in which a guard counts the scrapes behind a rate, or 0 if it has none."""
-    return max(1, plan.interval_s // 2) if plan.is_counter and plan.targets is not None else 0
+def get_offset_s(plan: Plan) -> int:
+    """Return the offset of a second range in which the scrapes behind a rate are counted, or 0 for a gauge.
+
+    Because of its margin, a range sometimes has room for one more scrape, which can hide a missed one. Two ranges
+    that are half an interval apart never both have that room.
+    """
+    return max(1, plan.interval_s // 2) if plan.is_counter else 0
 
 
 def count_guard_scrapes(plan: Plan, range_s: float = 0) -> int:
@@ -118,8 +122,7 @@ class PlanRenderer:
 
         up = self._select_target("up")
         conditions = [f"min(min_over_time({up}{window})) == 1", f"min(count_over_time({up}{window})) >= {scrapes}"]
-        if offset_s := get_guard_offset_s(plan):
-            # Because of its margin, a range sometimes has room for one more scrape, which can hide a missed one.
+        if offset_s := get_offset_s(plan):
             conditions.append(f"min(count_over_time({up}{window} offset {format_range(offset_s)})) >= {scrapes}")
         for health in plan.targets.health:
             worst = "min" if health.healthy_value else "max"
@@ -155,7 +158,9 @@ class PlanRenderer:
         series = self._select_series()
         clauses = [self._sum_by_pod(values)]
         if plan.is_counter and not self._selection.is_joined:
-            clauses.append(f"and max by ({self._pod}) (count_over_time({series}{self._window})) >= {COMPLETE_SCRAPES}")
+            for offset in ("", f" offset {format_range(get_offset_s(plan))}"):
+                scrapes = f"count_over_time({series}{self._window}{offset})"
+                clauses.append(f"and max by ({self._pod}) ({scrapes}) >= {COMPLETE_SCRAPES}")
         if plan.is_absent_zero:
             scrapes = f"sum_over_time({self._select_target(self._get_liveness_name())}{self._window})"
             clauses.append(f"or 0 * (min by ({self._pod}) ({scrapes}) >= {COMPLETE_SCRAPES})")

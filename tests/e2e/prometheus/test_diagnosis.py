@@ -298,7 +298,10 @@ async def test_adapter_metric_is_diagnosed_without_a_controller(plane: ControlPl
             await wait_until(get_listed, "the adapter's discovery", timeout_s=60.0)
             # Only a controller's failure is a finding. The command's own read then supplies the cause.
             failure = {"type": "ScalingActive", "status": "False", "reason": "FailedGetPodsMetric"}
-            failure["message"] = "the HPA was unable to compute the replica count: unable to get metric request"
+            failure["message"] = (
+                "the HPA was unable to compute the replica count: unable to get metric request: unable to fetch "
+                "metrics from custom metrics API: the server could not find the metric request for pods"
+            )
             status = {"desiredReplicas": 0, "currentReplicas": 2, "conditions": [failure]}
             await plane.admin.patch(f"{autoscalers.path(namespace, 'web')}/status", {"status": status})
             finding = (await run_doctor(plane, namespace))[0]
@@ -341,7 +344,7 @@ async def test_keda_trigger_is_reviewed_and_a_dead_exporter_is_no_zero(plane: Co
         )
         result = await run_process(PROGRAM, "doctor", *flags, timeout_s=180.0)
         output = result.output
-        assert "not checked" in output, result
+        assert "1 HPA" in output, result
         assert "secret" not in output
         assert "metricType" not in output
 

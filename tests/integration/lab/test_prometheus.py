@@ -79,7 +79,7 @@ def test_query_results(query: str, expected: dict[str, float]) -> None:
         "served_total[5m]",
         "rate(served_total[5m:1m])",
         "bottomk(2, served_total)",
-        "depth offset 5m",
+        "depth @ 5",
         "depth > 1",
         "served_total * on () group_left depth",
     ],

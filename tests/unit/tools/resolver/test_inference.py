@@ -61,7 +61,8 @@ def exporters(*values: float | Callable[[int], float]) -> list[Series]:
             [own(rising), own(rising, B)],
             (
                 'max by (pod) (sum by (pod, job) (rate(work{pod!=""}[68s])))\n'
-                'and max by (pod) (count_over_time(work{pod!=""}[83s])) >= 5'
+                'and max by (pod) (count_over_time(work{pod!=""}[83s])) >= 5\n'
+                'and max by (pod) (count_over_time(work{pod!=""}[83s] offset 7s)) >= 5'
             ),
         ),
         ("work_total", "", [own(moving)], 'max by (pod) (sum by (pod, job) (work_total{pod!=""}))'),
