@@ -61,7 +61,7 @@ class EmptinessExplainer:
         for use in await self.find_absent(shape):
             return await self.explain_absent(use.selector)
         for use in shape.uses[:USES_MAX]:
-            if cause := await self._check_range(use):
+            if cause := await self.check_range(use):
                 return cause
         return Cause(Code.PROMETHEUS_NO_DATA, "each selector has series, but a comparison or a join removes them all")
 
@@ -163,7 +163,7 @@ class EmptinessExplainer:
                 return _describe_failing(name, series)
         return ""
 
-    async def _check_range(self, use: SelectorUse) -> Cause | None:
+    async def check_range(self, use: SelectorUse) -> Cause | None:
         """Report a range that is too short for its function at the present scrape interval."""
         if not (use.range_s and (use.is_rate or use.counts_scrapes)):
             return None

@@ -49,7 +49,7 @@ from controller.tools.resolver.rendering import format_range
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.resolver.samples import SCRAPES_PER_WINDOW
 from controller.tools.resolver.trial import TrialRunner
-from controller.tools.resolver.written import QueryCheck, check_query
+from controller.tools.resolver.written import USES_MAX, QueryCheck, check_query
 from controller.tools.shell import Command, kubectl
 from controller.tools.summary import get_values_milli
 
@@ -252,6 +252,10 @@ class _MetricReviewer:
         if absent and len(absent) == len(shape.main_uses):
             await self._review_fallback(subject, shape)
             return QueryCheck(shape)
+        for use in shape.main_uses[:USES_MAX] if shape.has_fallback else ():
+            if use.is_rate and (cause := await self._explainer.check_range(use)):
+                await self._report_cause(f"{subject} returns only its fallback", cause, shape)
+                return QueryCheck(shape)
 
         check = await check_query(
             self._resolver, self._workload, query, is_per_pod=isinstance(self._metric, PodsMetric)

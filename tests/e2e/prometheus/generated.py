@@ -43,14 +43,14 @@ _OUTAGE_S = 20
 _LINKS = ("metric", "value")
 
 
-def list_breakages(query: str, metric: dict[str, Any]) -> Iterator[tuple[str, str, dict[str, Any]]]:
+def list_breakages(query: str, metric: dict[str, Any], series: str) -> Iterator[tuple[str, str, dict[str, Any]]]:
     """Yield the ways in which users get a working query or metric wrong, each with the broken query and metric."""
     edits = {
         "no rate": (r"rate\((.*?)\[\w+\]\)", r"\1"),
         "range shorter than a scrape": (r"(rate\(.*?)\[\w+\]", r"\1[500ms]"),
         "totals added to their parts": (r',?container!=""', ""),
         "mistyped queue": ('"orders"', '"order"'),
-        "label of another layout": (r"(app\w+:?\w+)\{(?=[^}])", r'\1{kubernetes_name="web",'),
+        "label of another layout": (rf"({series})\{{(?=[^}}])", r'\1{kubernetes_name="web",'),
     }
     for name, (pattern, replacement) in edits.items():
         if (broken := re.sub(pattern, replacement, query, count=1).replace("{,", "{")) != query:
@@ -161,7 +161,7 @@ class Run:
         name = metric[metric["type"].lower()]["metric"]["name"]
         annotation = hpa["metadata"].get("annotations", {}).get(ANNOTATION)
         queries = yaml.safe_load(annotation) if annotation else self._queries[scene.namespace]
-        kind, queries[name], metric = rng.choice(list(list_breakages(queries[name], metric)))
+        kind, queries[name], metric = rng.choice(list(list_breakages(queries[name], metric, scene.name)))
         patch: dict[str, Any] = {"spec": {"metrics": [metric, *guards]}}
         if annotation:
             patch["metadata"] = {"annotations": {ANNOTATION: json.dumps(queries)}}

@@ -233,6 +233,7 @@ async def test_first_finding_names_the_link_and_its_fix_restores_scaling(plane: 
             waiting = [fix for fix in fixes.values() if (await run_create(fix, address, queries)).code]
 
         queries_file.write_text(json.dumps(queries))
+        file.write_text(yaml.safe_dump(rules))
         async with ControllerProcess.start(plane, "fixed", *flags) as controller:
             for fix in waiting:
                 result = await run_create(fix, [f"--introspection-address={controller.address('/top')}"], queries)

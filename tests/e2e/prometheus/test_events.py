@@ -46,6 +46,7 @@ from tests.e2e.prometheus.events import (
     Simulation,
     list_members,
 )
+from tests.e2e.prometheus.generated import list_breakages
 from tests.e2e.prometheus.layouts import TARGET
 from tests.e2e.prometheus.pinning_proxy import PinningProxy
 from tests.e2e.prometheus.programs import Prometheus
@@ -371,6 +372,20 @@ async def test_doctor_names_the_fault(bench: Bench, name: str, event_name: str, 
     resolver = bench.open_resolver(bench.event_s + at_s, world)
     review = await review_metric(resolver, bench.client, build_workload(setup, event, at_s), metric)
     assert [(item.code, text in item.text) for item in review.findings] == ([(code, True)] if code else []), review
+
+
+async def test_doctor_offers_a_command_for_a_broken_query(bench: Bench) -> None:
+    missed = []
+    for setup in generate_setups():
+        metric = await get_metric(bench, setup.name)
+        workload = build_workload(setup, Event(), 0)
+        entry = metric.build_metrics(str(TARGET))[0]
+        for kind, query, changed in list_breakages(metric.query, entry, setup.series):
+            broken = replace(metric, query=query, target_type="AverageValue" if changed == entry else "Value")
+            review = await review_metric(bench.open_resolver(bench.created_s), bench.client, workload, broken)
+            if not any(item.snippet and item.severity == "problem" for item in review.findings):
+                missed.append((setup.name, kind, [item.text for item in review.findings], review.skipped))
+    assert not missed, "\n".join(map(str, missed))
 
 
 async def test_captures_need_at_most_one_question_and_pushed_totals_get_a_warning(bench: Bench) -> None:
