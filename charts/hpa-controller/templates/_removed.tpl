@@ -44,7 +44,22 @@ alerts: [HPAControllerHistoryNotSaved]
 {{- end -}}
 {{- end -}}
 
+{{- /* Without http-json and Prometheus, the metrics APIs may have nothing left to serve. */ -}}
+{{- if and $warning .Values.metricsApi.enabled (not .Values.prometheus.url) -}}
+{{- $hasSource := false -}}
+{{- range $family := list "custom" "external" -}}
+{{- if without (get $.Values.metricsSources $family | default (list)) "api" "http-json" -}}
+{{- $hasSource = true -}}
+{{- else if get $.Values.metricsApi $family -}}
+{{- $_ := set $overrides (print "metricsApi." $family) false -}}
+{{- end -}}
+{{- end -}}
+{{- if not $hasSource -}}{{- $_ := set $overrides "metricsApi.enabled" false -}}{{- end -}}
+{{- end -}}
+
 {{- if $found -}}
+{{- /* The failed command may have unpinned the image, and --reuse-values would bring the old tag back. */ -}}
+{{- $_ := set $overrides "image.tag" (.Values.image.tag | default "") -}}
 {{- $command := printf "helm upgrade %s CHART --namespace %s --reuse-values" .Release.Name .Release.Namespace -}}
 {{- range $key, $value := $overrides -}}
 {{- /* JSON can escape the only character that would end the shell's quotes. */ -}}

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 
 import pytest
+import yaml
 from msgspec.structs import replace
 
 from controller.algorithm.record import SyncInputs
@@ -13,6 +14,7 @@ from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.spec import Autoscaler, Reference
 from controller.kube.rest.client import RestClient
 from controller.metrics.options import ServerSettings, SourceSettings
+from controller.metrics.prometheus.promql.selectors import Matcher
 from controller.metrics.prometheus.rules import parse_rules
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.tools.diagnosis.codes import Code
@@ -20,16 +22,19 @@ from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.prometheus import apply_reviews, check_queries
 from controller.tools.diagnosis.snapshot import Review
 from controller.tools.doctor.queries import ReviewInputs, review_hpa
-from controller.tools.resolver.model import ScaleTarget
+from controller.tools.query_shape import MetricSelector, QueryShape
+from controller.tools.resolver.manifests import dump_yaml
+from controller.tools.resolver.model import Overrides, ScaleTarget, UnresolvedError
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.resolver.trial import TrialRunner
-from controller.tools.shell import kubectl
+from controller.tools.shell import Command, format_commands, kubectl
 from lab.apiserver.server import LabServer
 from lab.clock import LabClock
 from lab.prometheus.series import SeriesStore
 from lab.prometheus.server import LabPrometheus
 from tests.support import builders as b
 from tests.support.kube_clients import connected_to
+from tests.support.shell import ATTACKS, paste
 
 WORKLOAD = ScaleTarget("shop", Reference("Deployment", "web"), b.scale(3), b.pods(3))
 QUEUES = {"mail": 30, "video": 500}
@@ -117,3 +122,20 @@ async def test_zero_without_a_guard_is_reported() -> None:
 async def test_sum_of_a_queue_that_every_pod_reports_is_doubted() -> None:
     _, review = await review_query(EVERY_POD, "sum(depth{<<.LabelMatchers>>})")
     assert ["one shared queue" in item.text for item in review.findings] == [True]
+
+
+@pytest.mark.parametrize("start", range(0, len(ATTACKS), 8))
+async def test_hostile_label_values_survive_the_choices_of_create_and_its_query(start: int) -> None:
+    values = ATTACKS[start : start + 8]
+    async with open_resolver([({"queue": value, "instance": "e"}, 5) for value in values]) as (resolver, _):
+        with pytest.raises(UnresolvedError) as question:
+            await resolver.resolve(WORKLOAD, MetricSelector("depth"), Overrides())
+        for value, choice in zip(sorted(values), question.value.choices, strict=False):
+            command = kubectl("hpa", "create", *choice)
+            assert paste(format_commands(command)) == [Command(command.arguments)]
+            [use] = QueryShape(choice[1]).uses
+            assert use.selector.matchers == (Matcher("queue", "=", value),)
+
+            metric = await resolver.resolve(WORKLOAD, use.selector, Overrides())
+            [use] = QueryShape(yaml.safe_load(dump_yaml(metric.queries))[metric.name]).uses
+            assert Matcher("queue", "=", value) in use.selector.matchers

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from controller.cli.main import main
-from controller.cli.output import SafeWriter
+from controller.cli.output import SafeWriter, is_verbatim, wrap_block
 from tests.support.cli import run_with_broken_pipe
 
 
@@ -52,3 +52,9 @@ def test_safe_writer_reports_first_error_only() -> None:
         writer.write("b")
     assert calls == ["error"]
     assert writer.error is not None
+
+
+@pytest.mark.parametrize("padding", range(50, 80))
+def test_wrapped_sentence_never_has_the_indent_of_a_command(padding: int) -> None:
+    lines = wrap_block([f"  {'x' * padding} kubectl delete namespace shop"], 80)
+    assert not any(map(is_verbatim, lines))

@@ -198,6 +198,7 @@ def test_external_average_gets_a_value_target_and_latency_a_warning() -> None:
         ("sum(backlog) / max(capacity)", "unknown", False),
         ("sum(heap_used) / sum(heap_max)", "quotient", False),
         ('sum(a{pod=~"*web*"})', "total", True),
+        (r'sum(a{queue=~"(?P<a>x)(?P<a>y)\\C[[:foo:]]"})', "total", True),
         ("avg(a) * count(a)", "total", False),
         ("sum(a) + sum(b)", "total", False),
         ("sum(rate(a_sum[1m])) / sum(rate(a_count[1m]))", "ratio", False),
