@@ -17,7 +17,7 @@ from controller.util.flags import add_all, namespace
 if TYPE_CHECKING:
     from controller.tools.client.prometheus import ClusterAccess
     from controller.tools.introspection.routes.sources import Sources
-    from controller.tools.resolver.model import ScaleTarget
+    from controller.tools.resolver.model import WorkloadFacts
 
 
 def add_prometheus_flags(parser: argparse.ArgumentParser) -> None:
@@ -83,7 +83,7 @@ def print_note(message: str) -> None:
 @asynccontextmanager
 async def open_workload(
     args: argparse.Namespace, *, may_write: bool = False
-) -> AsyncIterator[tuple["ClusterAccess", "ScaleTarget"]]:
+) -> AsyncIterator[tuple["ClusterAccess", "WorkloadFacts"]]:
     """Connect to the cluster and read the workload. A failure of Prometheus in the block becomes UnreachableError."""
     from controller.kube.leaderelection.elector import AlwaysLeading  # noqa: PLC0415 - too slow for help
     from controller.metrics.prometheus.responses import PrometheusError  # noqa: PLC0415

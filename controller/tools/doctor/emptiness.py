@@ -9,7 +9,7 @@ from controller.tools.diagnosis.codes import Code
 from controller.tools.formatting import format_amount, format_duration, format_names
 from controller.tools.query_shape import MetricSelector, QueryShape, SelectorUse
 from controller.tools.resolver.absence import explain_absence
-from controller.tools.resolver.model import ScaleTarget, Series, list_values, match_any
+from controller.tools.resolver.model import Series, WorkloadFacts, list_values, match_any
 from controller.tools.resolver.ownership import get_host
 from controller.tools.resolver.rendering import COMPLETE_SCRAPES, format_range
 from controller.tools.resolver.resolver import HISTORY_S, Resolver
@@ -47,7 +47,7 @@ def describe_targets(ups: Iterable[Series]) -> str:
 class EmptinessExplainer:
     """Examines the selectors of queries for one workload. Every method can raise PrometheusError."""
 
-    def __init__(self, resolver: Resolver, workload: ScaleTarget) -> None:
+    def __init__(self, resolver: Resolver, workload: WorkloadFacts) -> None:
         self._resolver = resolver
         self._workload = workload
 

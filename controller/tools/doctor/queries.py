@@ -43,7 +43,7 @@ from controller.tools.introspection.probe import guess_series
 from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver.combination import list_parts
 from controller.tools.resolver.manifests import NamedMetric
-from controller.tools.resolver.model import Overrides, Plan, ScaleTarget, UnresolvedError
+from controller.tools.resolver.model import Overrides, Plan, UnresolvedError, WorkloadFacts
 from controller.tools.resolver.ownership import NAMESPACE_LABEL
 from controller.tools.resolver.rendering import format_range
 from controller.tools.resolver.resolver import Resolver
@@ -69,7 +69,7 @@ class ReviewInputs(msgspec.Struct, frozen=True):
 
 
 async def review_hpa(
-    inputs: ReviewInputs, hpa: HorizontalPodAutoscaler, workload: ScaleTarget, triggers: Mapping[str, str]
+    inputs: ReviewInputs, hpa: HorizontalPodAutoscaler, workload: WorkloadFacts, triggers: Mapping[str, str]
 ) -> Review:
     """Review an HPA. `triggers` has the query of each metric that KEDA reads from this Prometheus, by metric name.
 
@@ -118,7 +118,7 @@ class _MetricReviewer:
         self,
         inputs: ReviewInputs,
         hpa: HorizontalPodAutoscaler,
-        workload: ScaleTarget,
+        workload: WorkloadFacts,
         metric: NamedMetric,
         review: Review,
         guard: Reading | None,

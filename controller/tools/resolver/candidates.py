@@ -12,7 +12,7 @@ from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.selectors import NAME, Matcher, format_label, format_matchers
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.tools.query_shape import MetricSelector
-from controller.tools.resolver.model import Overrides, ScaleTarget, UnresolvedError, escape, list_values
+from controller.tools.resolver.model import Overrides, UnresolvedError, WorkloadFacts, escape, list_values
 from controller.tools.resolver.ownership import NAMESPACE_LABEL, build_name_pattern
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.resolver.trial import TrialRunner
@@ -78,7 +78,7 @@ class Candidate(msgspec.Struct, frozen=True, rename="camel"):
     choices: tuple[str, ...] = ()
 
 
-async def rank_series(resolver: Resolver, workload: ScaleTarget, text: str = "") -> list[RankedSeries]:
+async def rank_series(resolver: Resolver, workload: WorkloadFacts, text: str = "") -> list[RankedSeries]:
     """Return the series of a workload and of its namespace, the likeliest first.
 
     With `text`, return instead any series that has it in its name or in a label's value.
@@ -132,7 +132,7 @@ def _is_queue(name: str) -> bool:
     return bool(re.search(_QUEUE_WORDS, name))
 
 
-def _build_mention_pattern(workload: ScaleTarget) -> str:
+def _build_mention_pattern(workload: WorkloadFacts) -> str:
     """Return a regular expression for label values that name the workload, a pod, or a pod's address."""
     pods = [pod.name for pod in workload.pods[:_PODS_MAX]]
     patterns = [rf"(.*\.)?{escape(pod)}(\..*)?" for pod in pods]
@@ -198,7 +198,7 @@ async def _find_changing(resolver: Resolver, scope: Matcher, names: Iterable[str
 
 
 async def describe_candidates(
-    resolver: Resolver, runner: TrialRunner, workload: ScaleTarget, selectors: Sequence[MetricSelector]
+    resolver: Resolver, runner: TrialRunner, workload: WorkloadFacts, selectors: Sequence[MetricSelector]
 ) -> list[Candidate]:
     """Resolve and run each selector. An unusable series affects only its own row."""
     limit = asyncio.Semaphore(_CONCURRENCY)
@@ -217,7 +217,7 @@ async def describe_candidates(
 
 
 async def _describe(
-    resolver: Resolver, runner: TrialRunner, workload: ScaleTarget, selector: MetricSelector
+    resolver: Resolver, runner: TrialRunner, workload: WorkloadFacts, selector: MetricSelector
 ) -> Candidate:
     metric = await resolver.resolve(workload, selector, Overrides())
     trial = await runner.run(metric, "1")

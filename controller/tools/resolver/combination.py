@@ -11,11 +11,11 @@ from msgspec.structs import replace
 from controller.metrics.prometheus.promql.selectors import Matcher, format_matchers
 from controller.tools.resolver.model import (
     Plan,
-    ScaleTarget,
     Selection,
     Series,
     TargetType,
     UnresolvedError,
+    WorkloadFacts,
     choose_query,
     get_shared_labels,
     group_by,
@@ -89,7 +89,7 @@ class SeveralPlansError(UnresolvedError):
         self.plans = tuple(plans)
 
 
-def combine(selection: Selection, kind: SeriesType, workload: ScaleTarget, ups: Sequence[Series]) -> Plan:
+def combine(selection: Selection, kind: SeriesType, workload: WorkloadFacts, ups: Sequence[Series]) -> Plan:
     """Narrow a selection until its series can be added up, and return the plan without its scrape targets.
 
     Args:
@@ -158,7 +158,7 @@ def _names_queue(selection: Selection) -> bool:
     return any(map(QUEUE_NAME.search, (selection.given.name, *selection.dimensions)))
 
 
-def _keep_one_cluster(selection: Selection, workload: ScaleTarget) -> None:
+def _keep_one_cluster(selection: Selection, workload: WorkloadFacts) -> None:
     """Several clusters have the same namespaces and workloads. Only a pod's address tells which one is meant."""
     for label in list_varying(selection.series):
         if not _CLUSTER_LABEL.fullmatch(label) or selection.given.mentions(label):
@@ -237,7 +237,7 @@ def _holds_parts(selection: Selection, label: str, *, is_counter: bool) -> bool:
     return is_counter and bool(selection.name_label) and is_named_by_exporter
 
 
-def _check_owner(plan: Plan, workload: ScaleTarget) -> None:
+def _check_owner(plan: Plan, workload: WorkloadFacts) -> None:
     """Ask for a matcher if nothing links the series to the workload, and they look like another workload's own."""
     selection = plan.selection
     series = selection.series
@@ -268,7 +268,7 @@ def _pin_identity(selection: Selection) -> None:
         selection.evidence.append("no label names the workload or its pods, so it is an External metric")
 
 
-def _drop_probes(plan: Plan, workload: ScaleTarget) -> None:
+def _drop_probes(plan: Plan, workload: WorkloadFacts) -> None:
     """Leave out the requests of probes and scrapes, which every new pod brings with it."""
     selection = plan.selection
     counts_requests = plan.is_counter and re.search("request|response|http|grpc", selection.given.name)
@@ -299,7 +299,7 @@ def _drop_probes(plan: Plan, workload: ScaleTarget) -> None:
             selection.probe_rate_per_s += rate_per_s
 
 
-def _is_probe_only(path: str, workload: ScaleTarget) -> bool:
+def _is_probe_only(path: str, workload: WorkloadFacts) -> bool:
     """Return whether a probe uses a path that clients do not. Many probes simply request `/` or a login page."""
     return path in workload.probes and bool(re.search("health|ready|live|ping|status|probe|^/up$", path))
 
@@ -419,7 +419,7 @@ def _find_replica_labels(plan: Plan) -> tuple[str, ...]:
     return tuple(filter(VOLATILE_LABEL.search, labels))
 
 
-def _check_shared_gauge(plan: Plan, workload: ScaleTarget) -> None:
+def _check_shared_gauge(plan: Plan, workload: WorkloadFacts) -> None:
     """Ask whether each pod reports its own queue, or all pods report the length of one shared queue."""
     selection = plan.selection
     owner = selection.owner_label

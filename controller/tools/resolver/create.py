@@ -26,7 +26,7 @@ from controller.tools.resolver import manifests
 from controller.tools.resolver.absence import explain_absence
 from controller.tools.resolver.definition import DerivedMetric, render_single_value
 from controller.tools.resolver.manifests import Manifest, NamedMetric
-from controller.tools.resolver.model import Overrides, ScaleTarget, UnresolvedError, choose_query
+from controller.tools.resolver.model import Overrides, UnresolvedError, WorkloadFacts, choose_query
 from controller.tools.resolver.rendering import COMPLETE_SCRAPES
 from controller.tools.resolver.resolver import NoSeriesError, Resolver
 from controller.tools.resolver.trial import NoValueError, TrialResult, TrialRunner
@@ -86,7 +86,7 @@ class Creator:
     def __init__(
         self,
         cluster: ClusterAccess,
-        workload: ScaleTarget,
+        workload: WorkloadFacts,
         hpas: Sequence[HorizontalPodAutoscaler],
         request: CreateRequest,
     ) -> None:
@@ -101,7 +101,7 @@ class Creator:
             self._replaced = manifests.find_replaced(self.existing, request.replaced)
 
     @classmethod
-    async def open(cls, cluster: ClusterAccess, workload: ScaleTarget, request: CreateRequest) -> "Creator":
+    async def open(cls, cluster: ClusterAccess, workload: WorkloadFacts, request: CreateRequest) -> "Creator":
         """List the HPAs of the workload's namespace, and build a creator."""
         bodies = list_objects(cluster.client, Collection("horizontalpodautoscalers", workload.namespace))
         return cls(cluster, workload, [decode_watched_autoscaler(body)[0] async for body in bodies], request)
@@ -215,7 +215,7 @@ class Creator:
 
 
 def _find_existing(
-    workload: ScaleTarget, hpas: Sequence[HorizontalPodAutoscaler], request: CreateRequest
+    workload: WorkloadFacts, hpas: Sequence[HorizontalPodAutoscaler], request: CreateRequest
 ) -> HorizontalPodAutoscaler | None:
     target = workload.target
     subject = f"{target.kind} {target.name}"
@@ -245,7 +245,7 @@ def _check_minimum(request: CreateRequest, metric: DerivedMetric) -> None:
         raise UnresolvedError(problem, [("--min", "1")])
 
 
-async def define_metric(resolver: Resolver, workload: ScaleTarget, request: CreateRequest) -> DerivedMetric:
+async def define_metric(resolver: Resolver, workload: WorkloadFacts, request: CreateRequest) -> DerivedMetric:
     """Derive a metric from a selector, or check a query. Raise UsageError for invalid text, or UnresolvedError."""
     try:
         if not request.query:
@@ -268,7 +268,7 @@ def _parse_selector(text: str) -> MetricSelector:
     return MetricSelector(names[0], tuple(item for item in matchers if item.label != NAME))
 
 
-def _convert_for_keda(metric: DerivedMetric, workload: ScaleTarget, request: CreateRequest) -> DerivedMetric:
+def _convert_for_keda(metric: DerivedMetric, workload: WorkloadFacts, request: CreateRequest) -> DerivedMetric:
     """Return a metric as a trigger needs it: a single value, with all its matchers, and without a guard."""
     if request.query and metric.is_per_pod:
         raise UnresolvedError("the query returns a value for each pod, but KEDA needs one; wrap it in sum()")

@@ -15,10 +15,10 @@ from controller.tools.resolver.combination import infer_target_type
 from controller.tools.resolver.model import (
     Overrides,
     Plan,
-    ScaleTarget,
     Series,
     TargetType,
     UnresolvedError,
+    WorkloadFacts,
     get_shared_labels,
     list_values,
     match_any,
@@ -158,7 +158,7 @@ def list_origin_matchers(plan: Plan) -> list[Matcher]:
     ]
 
 
-def define(plan: Plan, workload: ScaleTarget, settings: SourceSettings, overrides: Overrides) -> DerivedMetric:
+def define(plan: Plan, workload: WorkloadFacts, settings: SourceSettings, overrides: Overrides) -> DerivedMetric:
     """Render a plan as a metric. Raise UnresolvedError if the target type does not fit it."""
     selection = plan.selection
     is_per_pod = bool(selection.pod_label)
@@ -204,7 +204,7 @@ def add_guard(metric: DerivedMetric, sources: Iterable[tuple[Plan, PlanRenderer,
     return replace(metric, guard=guard, guard_delay_s=delay_s, warnings=tuple(warnings))
 
 
-def render_single_value(plan: Plan, workload: ScaleTarget) -> str:
+def render_single_value(plan: Plan, workload: WorkloadFacts) -> str:
     """Render a plan as a query that needs no further matchers and returns one value, as a KEDA trigger requires."""
     pinned = _list_pins(plan, workload)
     if plan.selection.pod_label:
@@ -212,7 +212,7 @@ def render_single_value(plan: Plan, workload: ScaleTarget) -> str:
     return " ".join(PlanRenderer(plan, pinned=pinned).render_total().split("\n"))
 
 
-def _list_pins(plan: Plan, workload: ScaleTarget) -> list[Matcher]:
+def _list_pins(plan: Plan, workload: WorkloadFacts) -> list[Matcher]:
     """Return the matchers that keep other tenants' series out of a query that the controller does not confine."""
     selection = plan.selection
     pins = list_origin_matchers(plan)

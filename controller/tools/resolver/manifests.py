@@ -14,7 +14,7 @@ from controller.api.spec import ExternalMetric, ObjectMetric, PodsMetric
 from controller.tools.errors import CommandError
 from controller.tools.guards import build_guard_name, find_guards
 from controller.tools.resolver.definition import DerivedMetric, build_metric_name
-from controller.tools.resolver.model import ScaleTarget
+from controller.tools.resolver.model import WorkloadFacts
 
 Manifest = dict[str, Any]
 NamedMetric = PodsMetric | ObjectMetric | ExternalMetric
@@ -76,7 +76,7 @@ def choose_name(
 
 def build_manifest(
     name: str,
-    workload: ScaleTarget,
+    workload: WorkloadFacts,
     limits: tuple[int, int],
     metrics: Sequence[Mapping[str, Any]],
     queries: Mapping[str, str],

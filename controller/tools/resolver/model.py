@@ -19,7 +19,7 @@ TargetType = Literal["AverageValue", "Value"]
 CHOICES_MAX: Final = 8
 
 
-class ScaleTarget(msgspec.Struct, frozen=True):
+class WorkloadFacts(msgspec.Struct, frozen=True):
     """A workload with its pods.
 
     Attributes:

@@ -14,10 +14,10 @@ from controller.metrics.prometheus.history import build_pod_name_pattern
 from controller.metrics.prometheus.promql.selectors import Matcher, format_matchers
 from controller.tools.query_shape import MetricSelector
 from controller.tools.resolver.model import (
-    ScaleTarget,
     Selection,
     Series,
     UnresolvedError,
+    WorkloadFacts,
     choose_metric,
     escape,
     group_by,
@@ -50,7 +50,7 @@ _USUAL_TARGET_LABEL: Final = re.compile(
 _SAMPLED_PODS: Final = 3
 
 
-def build_name_pattern(workload: ScaleTarget, *, is_qualified: bool = False) -> str:
+def build_name_pattern(workload: WorkloadFacts, *, is_qualified: bool = False) -> str:
     """Return a regular expression for the name of a workload or its Services, alone or with the namespace and port."""
     name = f"({'|'.join(map(escape, sorted({workload.target.name, *workload.services})))})"
     port = "([-_:]([0-9]+|https?|grpc|web))?"
@@ -60,13 +60,13 @@ def build_name_pattern(workload: ScaleTarget, *, is_qualified: bool = False) -> 
     return qualified if is_qualified else f"{name}|{qualified}"
 
 
-def build_mention_pattern(workload: ScaleTarget) -> str:
+def build_mention_pattern(workload: WorkloadFacts) -> str:
     """Return a regular expression for the label values that `choose_narrowing` looks for."""
     pods = [escape(pod.name) for pod in workload.pods[:_SAMPLED_PODS]]
     return "|".join((*pods, build_pod_name_pattern(workload.target), workload.namespace, build_name_pattern(workload)))
 
 
-def choose_narrowing(workload: ScaleTarget, mentions: Sequence[Series]) -> tuple[Matcher | None, bool]:
+def choose_narrowing(workload: WorkloadFacts, mentions: Sequence[Series]) -> tuple[Matcher | None, bool]:
     """Choose a matcher for a name with too many series to read, given the label values that mention the workload.
 
     Returns:
@@ -89,7 +89,7 @@ def choose_narrowing(workload: ScaleTarget, mentions: Sequence[Series]) -> tuple
 
 
 def select_series(
-    workload: ScaleTarget,
+    workload: WorkloadFacts,
     given: MetricSelector,
     series: Sequence[Series],
     targets: Sequence[Series] = (),
@@ -138,7 +138,7 @@ def get_scraped_namespace(series: Series) -> str:
     return series.get(get_scraped_namespace_label(series.labels))
 
 
-def check_origin(selection: Selection, workload: ScaleTarget) -> None:
+def check_origin(selection: Selection, workload: WorkloadFacts) -> None:
     """Name where series from another namespace were scraped.
 
     Any pod can export labels that name any workload, so such series never replace or join the others silently.
@@ -203,13 +203,13 @@ def _find_namespace_label(labels: Iterable[str], anchor: str) -> str:
     )
 
 
-def _is_elsewhere(item: Series, anchor: str, workload: ScaleTarget) -> bool:
+def _is_elsewhere(item: Series, anchor: str, workload: WorkloadFacts) -> bool:
     """Return whether a series describes an object with the same name in another namespace."""
     label = _find_namespace_label(item.labels, anchor)
     return bool(label) and item.get(label) != workload.namespace
 
 
-def _keep_namespace(selection: Selection, workload: ScaleTarget, anchor: str, own: Sequence[Series]) -> None:
+def _keep_namespace(selection: Selection, workload: WorkloadFacts, anchor: str, own: Sequence[Series]) -> None:
     """Add a matcher for the label that holds the namespace in the series `own`, if there is one."""
     labels = [label for label in list_labels(own) if workload.namespace in list_values(own, label) and label != anchor]
     label = _find_namespace_label(list_labels(own), anchor)
@@ -223,7 +223,7 @@ def _keep_namespace(selection: Selection, workload: ScaleTarget, anchor: str, ow
             selection.foreign.append(f"other namespaces in the label {label}")
 
 
-def _select_by_pod(selection: Selection, workload: ScaleTarget) -> bool:
+def _select_by_pod(selection: Selection, workload: WorkloadFacts) -> bool:
     names = {pod.name for pod in workload.pods}
     pattern = re.compile(build_pod_name_pattern(workload.target))
     found: dict[str, list[Series]] = {}
@@ -274,7 +274,7 @@ def _select_by_pod(selection: Selection, workload: ScaleTarget) -> bool:
     return True
 
 
-def _list_deleted_pods(series: Sequence[Series], label: str, workload: ScaleTarget) -> list[str]:
+def _list_deleted_pods(series: Sequence[Series], label: str, workload: WorkloadFacts) -> list[str]:
     """Return the former pods whose series go on, as in a Pushgateway. A pod's own series end with its last scrape."""
     names = {pod.name for pod in workload.pods}
     pattern = re.compile(build_pod_name_pattern(workload.target))
@@ -284,7 +284,7 @@ def _list_deleted_pods(series: Sequence[Series], label: str, workload: ScaleTarg
     return [pod for pod in list_values(current, label) if pod not in names and pattern.fullmatch(pod)]
 
 
-def _keep_inbound(selection: Selection, workload: ScaleTarget) -> None:
+def _keep_inbound(selection: Selection, workload: WorkloadFacts) -> None:
     """Exclude the requests that the workload sends. A service mesh reports them on the same pods."""
     name = re.compile(build_name_pattern(workload))
     series = selection.series
@@ -299,7 +299,7 @@ def _keep_inbound(selection: Selection, workload: ScaleTarget) -> None:
             return
 
 
-def _select_by_info(selection: Selection, workload: ScaleTarget, infos: Sequence[Series]) -> bool:
+def _select_by_info(selection: Selection, workload: WorkloadFacts, infos: Sequence[Series]) -> bool:
     found = Selection(MetricSelector(INFO), list(infos))
     if not infos or not _select_by_pod(found, workload):
         return False
@@ -319,7 +319,7 @@ def _select_by_info(selection: Selection, workload: ScaleTarget, infos: Sequence
     return bool(own)
 
 
-def _select_by_address(selection: Selection, workload: ScaleTarget) -> bool:
+def _select_by_address(selection: Selection, workload: WorkloadFacts) -> bool:
     """Select series that identify a pod only by its address. Addresses change, so another label must select them."""
     hosts = {pod.name: pod.name for pod in workload.pods} | dict(workload.addresses)
 
@@ -378,7 +378,7 @@ def _is_pushed(item: Series, label: str) -> bool:
     return label == "job" and not item.get("instance")
 
 
-def _select_by_name(selection: Selection, workload: ScaleTarget) -> None:
+def _select_by_name(selection: Selection, workload: WorkloadFacts) -> None:
     name, qualified = (re.compile(build_name_pattern(workload, is_qualified=flag)) for flag in (False, True))
     pod = re.compile(build_pod_name_pattern(workload.target))
     series = selection.series

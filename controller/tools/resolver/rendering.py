@@ -13,7 +13,7 @@ from controller.metrics.prometheus.history import build_pod_name_pattern
 from controller.metrics.prometheus.promql.literals import quote_string
 from controller.metrics.prometheus.promql.selectors import Matcher, format_label
 from controller.tools.query_shape import MetricSelector
-from controller.tools.resolver.model import Plan, ScaleTarget, escape, group_by, list_values, matches
+from controller.tools.resolver.model import Plan, WorkloadFacts, escape, group_by, list_values, matches
 from controller.tools.resolver.ownership import INFO
 from controller.tools.resolver.samples import SCRAPES_PER_WINDOW, measure_jitter_s
 
@@ -39,7 +39,7 @@ def rename_pod_label(query: str, label: str) -> str:
     return f'label_replace({query}, "pod", "$1", {quote_string(label)}, "(.+)")'
 
 
-def match_pods(workload: ScaleTarget, label: str) -> Matcher:
+def match_pods(workload: WorkloadFacts, label: str) -> Matcher:
     """Return a matcher for the present and future pods of a workload."""
     matcher = Matcher(label, "=~", build_pod_name_pattern(workload.target))
     if all(matches(matcher, {label: pod.name}) for pod in workload.pods):

@@ -14,10 +14,10 @@ from controller.tools.resolver.definition import DerivedMetric, build_matchers, 
 from controller.tools.resolver.model import (
     Overrides,
     Plan,
-    ScaleTarget,
     Selection,
     Series,
     UnresolvedError,
+    WorkloadFacts,
     choose_metric,
     choose_query,
     list_values,
@@ -109,12 +109,12 @@ class Resolver:
                 raise
             return []
 
-    async def resolve(self, workload: ScaleTarget, selector: MetricSelector, overrides: Overrides) -> DerivedMetric:
+    async def resolve(self, workload: WorkloadFacts, selector: MetricSelector, overrides: Overrides) -> DerivedMetric:
         """Derive a metric from a series selector. Raise UnresolvedError if the data does not determine one."""
         plan = await self.infer(workload, selector)
         return define(decide_zero(plan, overrides.is_absent_zero), workload, self.settings, overrides)
 
-    async def infer(self, workload: ScaleTarget, given: MetricSelector, *, is_written: bool = False) -> Plan:
+    async def infer(self, workload: WorkloadFacts, given: MetricSelector, *, is_written: bool = False) -> Plan:
         """Read the series of a selector and plan their metric. Raise UnresolvedError if the data is ambiguous."""
         # The administrator's matchers say which of several clusters this is. The controller adds them to every query.
         forced = tuple(item for item in self._cluster_matchers if not is_written or item in given.matchers)
@@ -160,7 +160,7 @@ class Resolver:
         return [item for item in self._cluster_matchers if series.get(item.label) == item.value]
 
     async def _read_series(
-        self, workload: ScaleTarget, selector: MetricSelector
+        self, workload: WorkloadFacts, selector: MetricSelector
     ) -> tuple[list[Series], tuple[Matcher, ...], bool]:
         """Return the series with their samples, any matcher that narrowed them, and whether that samples the pods."""
         for range_s in (_SAMPLES_S, HISTORY_S):

@@ -11,11 +11,11 @@ from controller.metrics.prometheus.promql.selectors import Matcher
 from controller.tools.resolver.model import (
     HealthSeries,
     Plan,
-    ScaleTarget,
     ScrapeTargets,
     Selection,
     Series,
     UnresolvedError,
+    WorkloadFacts,
     escape,
     get_shared_labels,
     list_values,
@@ -39,7 +39,7 @@ _DELAY_MAX_S: Final = 270
 
 
 def add_targets(
-    plan: Plan, workload: ScaleTarget, ups: Sequence[Series], health: Mapping[str, Sequence[Series]]
+    plan: Plan, workload: WorkloadFacts, ups: Sequence[Series], health: Mapping[str, Sequence[Series]]
 ) -> Plan:
     """Return a plan with its scrape targets. A total that is derived also gets their matchers.
 
@@ -86,7 +86,7 @@ def _check_delay(selection: Selection, own: Sequence[Series]) -> None:
 
 
 def _find_pod_targets(
-    selection: Selection, workload: ScaleTarget, own: Sequence[Series], ups: Sequence[Series]
+    selection: Selection, workload: WorkloadFacts, own: Sequence[Series], ups: Sequence[Series]
 ) -> ScrapeTargets | None:
     """Return the targets if the pods themselves are scraped. The matchers fit the other workloads of the namespace."""
     label = selection.pod_label
@@ -104,7 +104,7 @@ def _find_pod_targets(
 
 
 def _find_exporter(
-    selection: Selection, workload: ScaleTarget, own: Sequence[Series], ups: Sequence[Series]
+    selection: Selection, workload: WorkloadFacts, own: Sequence[Series], ups: Sequence[Series]
 ) -> ScrapeTargets:
     """Return the targets of a total, with matchers that also fit the exporter's future pods."""
     shared = get_shared_labels(own)

@@ -27,7 +27,7 @@ from controller.reconciler.fetch import build_query
 from controller.telemetry.monitor import PrometheusMonitor
 from controller.tools.formatting import format_amount
 from controller.tools.resolver.definition import DerivedMetric
-from controller.tools.resolver.model import ScaleTarget, UnresolvedError
+from controller.tools.resolver.model import UnresolvedError, WorkloadFacts
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.summary import get_values_milli
 from controller.util.clock import SystemClock
@@ -74,7 +74,7 @@ def _format(value: float) -> str:
 class TrialRunner:
     """Reads the metrics of one workload with the controller's clients."""
 
-    def __init__(self, resolver: Resolver, client: RestClient, workload: ScaleTarget) -> None:
+    def __init__(self, resolver: Resolver, client: RestClient, workload: WorkloadFacts) -> None:
         self._resolver = resolver
         self._client = client
         self._workload = workload

@@ -21,7 +21,7 @@ from controller.tools.client.prometheus import ClusterAccess, open_prometheus
 from controller.tools.diagnosis.reports import get_field
 from controller.tools.diagnosis.snapshot import parse_selector
 from controller.tools.errors import CommandError, UsageError
-from controller.tools.resolver.model import ScaleTarget
+from controller.tools.resolver.model import WorkloadFacts
 from controller.tools.resolver.resolver import Resolver
 
 _PROBE_PERIOD_S: Final = 10
@@ -41,7 +41,7 @@ async def find_target(cluster: ClusterAccess, resource: str, name: str) -> Refer
     return None
 
 
-async def find_workload(cluster: ClusterAccess, namespace: str, prefix: str, name: str) -> ScaleTarget:
+async def find_workload(cluster: ClusterAccess, namespace: str, prefix: str, name: str) -> WorkloadFacts:
     """Read the workload `TYPE/NAME`, or the Deployment or StatefulSet `NAMESPACE/NAME`, or raise CommandError."""
     target = await find_target(cluster, prefix, name)
     if target is not None:
@@ -52,7 +52,7 @@ async def find_workload(cluster: ClusterAccess, namespace: str, prefix: str, nam
     raise UsageError(f"unknown resource type {prefix!r}; expected TYPE/NAME, such as deployment/web")
 
 
-async def read_workload(cluster: ClusterAccess, namespace: str, target: Reference) -> ScaleTarget:
+async def read_workload(cluster: ClusterAccess, namespace: str, target: Reference) -> WorkloadFacts:
     """Read a target's scale, pods and Services. Raise CommandError if it cannot be scaled, or ApiError."""
     client = cluster.client
     scale = await ScaleClient(client, Discovery(client, asyncio.get_running_loop().time)).get(namespace, target)
@@ -74,7 +74,7 @@ async def read_workload(cluster: ClusterAccess, namespace: str, target: Referenc
                 addresses |= dict.fromkeys(_list_addresses(raw), pod.name)
     pods.sort(key=lambda pod: pod.name)
     services = await _list_services(cluster, namespace, pods)
-    return ScaleTarget(namespace, target, scale, tuple(pods), addresses, services, probes)
+    return WorkloadFacts(namespace, target, scale, tuple(pods), addresses, services, probes)
 
 
 def _list_addresses(pod: Any) -> list[str]:

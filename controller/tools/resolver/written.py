@@ -25,11 +25,11 @@ from controller.tools.resolver.model import (
     Choice,
     Overrides,
     Plan,
-    ScaleTarget,
     Selection,
     Series,
     TargetType,
     UnresolvedError,
+    WorkloadFacts,
     choose_metric,
     choose_query,
     list_labels,
@@ -98,7 +98,7 @@ def _infer_from_series(shape: QueryShape, plan: Plan) -> TargetType | None:
     return infer_target_type(plan)
 
 
-async def check_query(resolver: Resolver, workload: ScaleTarget, promql: str, *, is_per_pod: bool) -> QueryCheck:
+async def check_query(resolver: Resolver, workload: WorkloadFacts, promql: str, *, is_per_pod: bool) -> QueryCheck:
     """Check a query as it is sent. Raise PromqlError if it is invalid."""
     check = QueryCheck(QueryShape(promql))
     uses = check.shape.main_uses
@@ -177,7 +177,7 @@ def _find_doubts(use: SelectorUse, plan: Plan) -> Iterator[str]:
         yield f"a late scrape can empty the range; four scrape intervals are {needed}"
 
 
-async def define_query(resolver: Resolver, workload: ScaleTarget, promql: str, overrides: Overrides) -> DerivedMetric:
+async def define_query(resolver: Resolver, workload: WorkloadFacts, promql: str, overrides: Overrides) -> DerivedMetric:
     """Turn a written query into a metric. Raise UnresolvedError if it has a fault, or PromqlError if it is invalid."""
     shape = QueryShape(promql)
     settings = resolver.settings
@@ -225,7 +225,9 @@ async def define_query(resolver: Resolver, workload: ScaleTarget, promql: str, o
     return metric
 
 
-def force_query(workload: ScaleTarget, promql: str, target_type: TargetType, settings: SourceSettings) -> DerivedMetric:
+def force_query(
+    workload: WorkloadFacts, promql: str, target_type: TargetType, settings: SourceSettings
+) -> DerivedMetric:
     """Use a query as written, without Prometheus. Raise PromqlError if the controller would reject it."""
     shape = QueryShape(promql)
     forced = get_forced_labels(workload.namespace, settings)
@@ -266,7 +268,7 @@ async def _is_local(resolver: Resolver, shape: QueryShape, forced: dict[str, str
     return all([await resolver.exists(selector.add(*matchers)) for selector in existing])
 
 
-def _find_pod_label(result: Sequence[Series], workload: ScaleTarget) -> str:
+def _find_pod_label(result: Sequence[Series], workload: WorkloadFacts) -> str:
     pods = {pod.name for pod in workload.pods}
     labels = [label for label in list_labels(result) if pods.intersection(list_values(result, label))]
     return min(labels, key=lambda label: label != "pod", default="")
@@ -297,7 +299,7 @@ def _require_origin(promql: str, plans: Sequence[Plan]) -> None:
     raise UnresolvedError(problem, [choose_query(pinned)])
 
 
-def _name_query(shape: QueryShape, workload: ScaleTarget) -> str:
+def _name_query(shape: QueryShape, workload: WorkloadFacts) -> str:
     first = shape.main_uses[0] if shape.main_uses else SelectorUse()
     is_rate = "rate" in first.functions and shape.keeps_unit
     return build_metric_name(first.selector.name, is_rate=is_rate, prefix=workload.target.name)

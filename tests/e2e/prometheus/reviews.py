@@ -14,11 +14,13 @@ if TYPE_CHECKING:
     from controller.kube.rest.client import RestClient
     from controller.tools.diagnosis.snapshot import Review
     from controller.tools.resolver.definition import DerivedMetric
-    from controller.tools.resolver.model import ScaleTarget
+    from controller.tools.resolver.model import WorkloadFacts
     from controller.tools.resolver.resolver import Resolver
 
 
-async def review_metric(resolver: Resolver, client: RestClient, workload: ScaleTarget, metric: DerivedMetric) -> Review:
+async def review_metric(
+    resolver: Resolver, client: RestClient, workload: WorkloadFacts, metric: DerivedMetric
+) -> Review:
     """Review the HPA that `create` writes for a metric."""
     annotations = {} if metric.value_reason else {ANNOTATION: json.dumps(metric.queries)}
     metadata = {"namespace": workload.namespace, "name": "web", "uid": "1", "resourceVersion": "1"}

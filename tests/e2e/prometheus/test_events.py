@@ -29,7 +29,7 @@ from controller.metrics.prometheus.server import PrometheusServer
 from controller.tools.resolver.candidates import choose_rows, rank_series
 from controller.tools.resolver.create import CreateRequest, define_metric, run_checked
 from controller.tools.resolver.definition import DerivedMetric
-from controller.tools.resolver.model import Overrides, ScaleTarget, UnresolvedError
+from controller.tools.resolver.model import Overrides, UnresolvedError, WorkloadFacts
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.resolver.trial import TrialRunner
 from controller.util.clock import SystemClock
@@ -187,9 +187,9 @@ def decide(
     return evaluation.replicas, missing in readings
 
 
-def build_workload(setup: Setup, event: Event, at_s: int) -> ScaleTarget:
+def build_workload(setup: Setup, event: Event, at_s: int) -> WorkloadFacts:
     members = list_members(setup, event, at_s)
-    return ScaleTarget(
+    return WorkloadFacts(
         setup.namespace,
         Reference(setup.kind, setup.workload, "apps/v1"),
         b.scale(REPLICAS),

@@ -24,7 +24,7 @@ from controller.tools.diagnosis.snapshot import Review
 from controller.tools.doctor.queries import ReviewInputs, review_hpa
 from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver.manifests import dump_yaml
-from controller.tools.resolver.model import Overrides, ScaleTarget, UnresolvedError
+from controller.tools.resolver.model import Overrides, UnresolvedError, WorkloadFacts
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.resolver.trial import TrialRunner
 from controller.tools.shell import Command, format_commands, kubectl
@@ -36,7 +36,7 @@ from tests.support import builders as b
 from tests.support.kube_clients import connected_to
 from tests.support.shell import ATTACKS, paste
 
-WORKLOAD = ScaleTarget("shop", Reference("Deployment", "web"), b.scale(3), b.pods(3))
+WORKLOAD = WorkloadFacts("shop", Reference("Deployment", "web"), b.scale(3), b.pods(3))
 QUEUES = {"mail": 30, "video": 500}
 EXPORTER = [({"queue": queue, "instance": "exporter"}, length) for queue, length in QUEUES.items()]
 EVERY_POD = [

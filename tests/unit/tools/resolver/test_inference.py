@@ -11,7 +11,7 @@ from controller.metrics.prometheus.promql.selectors import parse_series_selector
 from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver.combination import combine
 from controller.tools.resolver.definition import DerivedMetric, define
-from controller.tools.resolver.model import Overrides, ScaleTarget, Series, UnresolvedError
+from controller.tools.resolver.model import Overrides, Series, UnresolvedError, WorkloadFacts
 from controller.tools.resolver.ownership import select_series
 from controller.tools.resolver.samples import ChangeCounts, classify
 from controller.tools.resolver.scraping import add_targets, decide_zero
@@ -19,7 +19,7 @@ from tests.support import builders as b
 
 PODS = b.pods(2)
 A, B = (pod.name for pod in PODS)
-WORKLOAD = ScaleTarget("shop", Reference("Deployment", "web"), Scale(2, 2, "app=web"), tuple(PODS), {"10.0.0.1": A})
+WORKLOAD = WorkloadFacts("shop", Reference("Deployment", "web"), Scale(2, 2, "app=web"), tuple(PODS), {"10.0.0.1": A})
 
 
 def series(value: float | Callable[[int], float], **labels: str) -> Series:
