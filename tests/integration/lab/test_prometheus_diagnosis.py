@@ -24,11 +24,16 @@ async def run(harness: Harness, *arguments: str, is_verbatim: bool = False) -> s
 @pytest.mark.parametrize(
     ("case", "cause", "remedy", "promql"),
     [
-        ("query-never-shown", "outside the HPA's namespace", "namespaced: false", 'sum(backlog{namespace="default"})'),
+        (
+            "query-never-shown",
+            "outside the HPA's namespace",
+            "--replace-metric=backlog --metric=backlog --dry-run",
+            'sum(backlog{namespace="default"})',
+        ),
         (
             "selector-silently-ignored",
             'selector (queue="mail")',
-            'no fix was derived: no series has queue="mail"',
+            """--metric='backlog{queue="mail"}' --dry-run""",
             "sum(backlog) by (queue)",
         ),
     ],

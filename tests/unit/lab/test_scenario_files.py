@@ -8,7 +8,7 @@ import pytest
 from lab.lab import BUILT_IN, Lab
 from lab.scenario import ScenarioError, load_scenario
 
-ROOT = Path(__file__).parents[4]
+ROOT = Path(__file__).parents[3]
 LAB = "apiVersion: lab.hpa-controller.io/v1alpha1\nkind: "
 HPA = """
 apiVersion: autoscaling/v2
