@@ -48,6 +48,7 @@ from controller.tools.resolver.ownership import NAMESPACE_LABEL
 from controller.tools.resolver.rendering import format_range
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.resolver.samples import SCRAPES_PER_WINDOW
+from controller.tools.resolver.scraping import HEALTH_NAMES
 from controller.tools.resolver.trial import TrialRunner
 from controller.tools.resolver.written import USES_MAX, QueryCheck, check_query
 from controller.tools.shell import Command, kubectl
@@ -142,8 +143,7 @@ class _MetricReviewer:
         self._is_trigger = True
         self._review.queries.append(f"{self._name} is KEDA's query {' '.join(query.split())}")
         try:
-            finite = await self._resolver.fetch(query)
-            count = len(await self._resolver.server.query_samples(query))
+            result = await self._resolver.server.query_samples(query)
         except PrometheusError as error:
             if not error.is_query_error:
                 raise
@@ -154,13 +154,13 @@ class _MetricReviewer:
 
         shape = QueryShape(query)
         subject = f"KEDA's query for {self._name}"
-        if count > 1:
-            text = f"{subject} returns {count} series, and KEDA needs one"
+        if len(result) > 1:
+            text = f"{subject} returns {len(result)} series, and KEDA needs one"
             await self._add_with_command(Code.PROMETHEUS_INVALID_QUERY, text, shape, "aggregate them, as with sum()")
-        elif count and not finite:
+        elif result and not result[0].samples:
             remedy = "avoid division by zero in the query, for example with clamp_min"
             self._add(Code.PROMETHEUS_NAN, f"{subject} returns NaN or infinity", remedy)
-        elif not count:
+        elif not result:
             subject += " returns no data, which KEDA reads as 0 by default"
             await self._report_cause(subject, await self._explainer.explain_empty(shape), shape)
         else:
@@ -448,4 +448,4 @@ class _MetricReviewer:
 
 
 def _is_liveness(selector: MetricSelector) -> bool:
-    return selector.name == "up" or selector.name.endswith(("_up", "_last_scrape_error"))
+    return selector.name == "up" or bool(re.fullmatch(HEALTH_NAMES, selector.name))
