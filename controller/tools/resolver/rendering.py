@@ -23,6 +23,13 @@ CACHE_LIFETIME_S: Final = 5
 COMPLETE_SCRAPES: Final = SCRAPES_PER_WINDOW + 1
 """The scrapes in a row after which a series is as old as the range of its rate."""
 
+_IDLE_SCRAPES: Final = COMPLETE_SCRAPES + 2
+"""The scrapes in a row after which a pod without a series is idle.
+
+After an outage, pods return at different moments of an interval, and a rate needs half an interval more for its second
+range. Idle pods must return last, because Kubernetes would count a busy pod that is still missing as at its target.
+"""
+
 _RANGE_MAX_S: Final = 3600
 """The longest range that a query annotation may have."""
 
@@ -162,8 +169,9 @@ class PlanRenderer:
                 scrapes = f"count_over_time({series}{self._window}{offset})"
                 clauses.append(f"and max by ({self._pod}) ({scrapes}) >= {COMPLETE_SCRAPES}")
         if plan.is_absent_zero:
-            scrapes = f"sum_over_time({self._select_target(self._get_liveness_name())}{self._window})"
-            clauses.append(f"or 0 * (min by ({self._pod}) ({scrapes}) >= {COMPLETE_SCRAPES})")
+            liveness = self._select_target(self._get_liveness_name())
+            scrapes = f"sum_over_time({liveness}{self._format_window(_IDLE_SCRAPES)})"
+            clauses.append(f"or 0 * (min by ({self._pod}) ({scrapes}) >= {_IDLE_SCRAPES})")
             clauses.append(f"unless count by ({self._pod}) ({series})")
         return "\n".join(clauses)
 

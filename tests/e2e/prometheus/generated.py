@@ -238,7 +238,7 @@ async def check_scenes(directory: Path, seed: int, count: int, *, is_built_in: b
         rescales = await run.list_rescales(scenes)
         await restart_prometheus(prometheus)
         await run.wait_for_counts(scenes)
-        assert await run.list_rescales(scenes) == rescales
+        assert await run.list_rescales(scenes) == rescales, "the restart of Prometheus caused a rescale"
 
         rng = random.Random(seed)  # noqa: S311
         breakages = [await run.break_metric(scene, rng) for scene in scenes]

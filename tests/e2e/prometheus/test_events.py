@@ -56,9 +56,10 @@ from tests.support import builders as b
 from tests.support.kube_clients import connected_to
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator, Mapping
+    from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
     from controller.kube.rest.client import RestClient
+    from tests.e2e.prometheus.layouts import Export, Member
 
 CAPTURES = load_captures()
 SETUPS = {setup.name: setup for setup in (*CAPTURES, *generate_setups())}
@@ -333,6 +334,28 @@ async def test_no_event_moves_the_replicas_away_from_the_right_count(bench: Benc
         if found:
             faults[event_name] = found
     assert not faults, (metric.query, metric.guard)
+
+
+@pytest.mark.parametrize("event_name", ["long outage", "all targets leave"])
+async def test_idle_pods_never_return_before_the_busy_pod(bench: Bench, event_name: str) -> None:
+    """These faults outlast the stabilization window, so that the first value afterwards decides alone."""
+    setup = SETUPS["operator-counter"]
+    event = EVENTS[event_name]
+    metric = await get_metric(bench, setup.name)
+
+    def export(busy: int, members: Sequence[Member]) -> Iterator[Export]:
+        """Give all load to one pod. The other pods are scraped, but have not counted a request yet."""
+        total = sum(member.load for member in members)
+        for index, item in enumerate(setup.export(members)):
+            yield item._replace(load=total) if index == busy else item._replace(name="build_info", load=1)
+
+    for busy in range(REPLICAS):  # Each pod is scraped at another moment of the interval.
+        uneven = dataclasses.replace(setup, export=functools.partial(export, busy))
+        world = f"uneven/{event_name}/{busy}"
+        await bench.store(uneven, event, world)
+        syncs = await bench.run(uneven, metric, event, world)
+        assert {sync.replicas for sync in syncs if sync.at_s >= DELAY_MAX_S} == {None, REPLICAS}, busy
+        assert syncs[-1].replicas == REPLICAS
 
 
 @pytest.mark.parametrize("name", SETUPS)
