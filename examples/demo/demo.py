@@ -309,7 +309,7 @@ def build_values(image: str, *, is_shadow: bool, is_own_cluster: bool) -> dict[s
         values |= {"shadow": True, "metricsApi": {"enabled": True, "external": False}}
     if not is_own_cluster:
         # The Lease has its own name, so that commands never mistake the demo for a real installation.
-        values |= {"leaderElectResourceName": NAMESPACE, "flowSchema": {"create": False}, "priorityClassName": ""}
+        values |= {"leaderElectResourceName": NAMESPACE, "flowSchema": {"create": False}}
         # The metrics API has to cover all namespaces, which is safe because shadow mode only reads.
         values["namespaces"] = [] if is_shadow else [NAMESPACE]
     return values

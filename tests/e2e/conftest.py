@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
+from tests.support.cluster.admission import limit_system_priority_classes
 from tests.support.cluster.aggregation import register_metrics_apis, wait_available
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
@@ -26,7 +27,8 @@ __all__ = ["pytest_collection_modifyitems", "session_loop"]
 async def control_plane(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[ControlPlane]:
     """Start etcd and kube-apiserver, without kube-controller-manager, and install the Fleet and Swarm CRDs."""
     directory = tmp_path_factory.mktemp("control-plane")
-    async with ControlPlane.start(directory) as plane:
+    admission_flag = limit_system_priority_classes(tmp_path_factory.mktemp("admission"))
+    async with ControlPlane.start(directory, api_server_flags=[admission_flag]) as plane:
         for kind in (FLEET, SWARM):
             await create_custom_kind(plane.admin, kind)
         yield plane

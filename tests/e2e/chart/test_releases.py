@@ -9,6 +9,7 @@ import pytest_asyncio
 
 from tests.e2e.chart.releases import Helm, HelmError, controller_flags, list_release_objects
 from tests.e2e.chart.value_sets import EVERYTHING, MINIMAL, SHADOW
+from tests.support.cluster.api_client import ApiError
 from tests.support.cluster.install_helm import VERSIONS
 from tests.support.cluster.namespaces import create_service_account
 
@@ -51,6 +52,28 @@ async def assert_pod_admitted(control_plane: ControlPlane, namespace: str) -> No
     created = await control_plane.admin.create(f"/api/v1/namespaces/{namespace}/pods?dryRun=All", pod)
     mounted = [volume["name"] for volume in created["spec"]["volumes"] if "projected" in volume]
     assert mounted, "the token is mounted"
+
+
+async def test_pods_are_admitted_with_gke_settings_and_the_restricted_standard(
+    control_plane: ControlPlane, helm: Helm, restricted: str
+) -> None:
+    values = {
+        "shadow": True,
+        "prometheus": {"url": "http://prometheus:9090"},
+        "metricsApi": {"enabled": True, "custom": True, "createApiServices": False, "port": 10250},
+    }
+    await helm.apply("install", RELEASE, restricted, values)
+    await assert_pod_admitted(control_plane, restricted)
+
+    (test_pod,) = await helm.template(values, "--namespace", restricted, "--show-only=templates/tests/ready.yaml")
+    test_pod["spec"]["serviceAccountName"] = "existing"  # No controller creates the default account here.
+    await control_plane.admin.create(f"/api/v1/namespaces/{restricted}/pods?dryRun=All", test_pod)
+
+    # This shows that the control plane has GKE's setting.
+    await helm.apply("upgrade", RELEASE, restricted, values | {"priorityClassName": "system-cluster-critical"})
+    with pytest.raises(ApiError, match="insufficient quota to match these scopes"):
+        await assert_pod_admitted(control_plane, restricted)
+    await helm.run("uninstall", RELEASE, "--namespace", restricted)
 
 
 async def test_install_upgrade_rollback_and_uninstall(control_plane: ControlPlane, helm: Helm, restricted: str) -> None:

@@ -26,7 +26,6 @@ REMOVED_BY_NULL = {
     "startupProbe",
     "livenessProbe",
     "readinessProbe",
-    "priorityClassName",
     "podSecurityContext",
     "securityContext",
 }

@@ -43,5 +43,4 @@ MINIMAL = {
     "rbac": {"create": False},
     "flowSchema": {"create": False},
     "serviceAccount": {"create": False, "name": "existing"},
-    "priorityClassName": "",
 }
