@@ -1,6 +1,7 @@
 """The reads of a sync: scale, history, metrics and pods. They run in a task, so that a worker can stop waiting."""
 
 import asyncio
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
@@ -57,12 +58,28 @@ The wait provides backpressure. Without it, workers would start reads faster tha
 """
 
 FETCHES_MAX: Final = 5
-"""After this many fetches, a sync accepts an expired result. Otherwise it might never finish under overload."""
+"""After this many fetches, a sync accepts an outdated result. Otherwise it might never finish under overload."""
 
 _FIRST_LIST_WAIT_S: Final = 15
 """The time to wait for the first list of ReplicaSets. Without the list, the safeguard counts foreign pods."""
 
 _log = structlog.get_logger(__name__)
+
+
+def is_outdated(read_s: float, waited_s: float, period_s: float) -> bool:
+    """Return whether the result of a read is so old that the read must be repeated.
+
+    The age counts from the start of the read, and may reach one period. A slow read would be just as old the next time,
+    so its result may also wait for as long as the read took, up to one period.
+
+    Args:
+        read_s: The duration of the read.
+        waited_s: The time since the read finished.
+        period_s: The sync period.
+    """
+    is_too_old = read_s + waited_s > period_s
+    is_worth_repeating = waited_s > min(read_s, period_s)
+    return is_too_old and is_worth_repeating
 
 
 class Fetcher:
@@ -78,7 +95,7 @@ class Fetcher:
         period_s: float,
         get_forecast: Callable[[Autoscaler, bytes, Observation], Forecast] | None = None,
     ) -> None:
-        """Create the fetcher. A result expires if it waits for a worker longer than the default `period_s`."""
+        """Create the fetcher. `period_s` is the default sync period, after which results are outdated."""
         self._autoscalers = autoscalers
         self._scales = scales
         self._histories = histories
@@ -129,6 +146,8 @@ class Fetcher:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def _read(self, sync: Sync, reading: ScaleReading | None) -> Inputs:
+        loop = asyncio.get_running_loop()
+        started_s = loop.time()
         hpa = sync.hpa
         REQUESTER.set(Requester(hpa.namespace, hpa.name))
         if sync.period_s < self._period_s:
@@ -141,18 +160,19 @@ class Fetcher:
         history = self._histories.load(sync)
         scale_read_ns = self._clock.now().monotonic_ns
 
-        observation, durations_s = await self._metrics.observe(sync.autoscaler, hpa, reading.scale)
+        observation, durations_s = await self._metrics.observe(sync.autoscaler, hpa, reading.scale, self._period_s)
         if self._get_forecast is not None and hpa.spec.extensions.predictive:
             forecast = self._get_forecast(sync.autoscaler, hpa.metadata, observation)
             observation = replace(observation, extensions=replace(observation.extensions, forecast=forecast))
         if history.value.recommendations is None:
             # Upstream's recordInitialRecommendation runs before the metrics are read. This matters for a 0 s window.
             observation = replace(observation, scale_read_ns=scale_read_ns)
-        return Inputs(reading, history, observation, durations_s, asyncio.get_running_loop().time())
+        return Inputs(reading, history, observation, durations_s, started_s, loop.time())
 
     def _is_valid(self, sync: Sync, inputs: Inputs) -> bool:
-        is_expired = asyncio.get_running_loop().time() - inputs.fetched_s > self._period_s
-        if is_expired and sync.fetch_count < FETCHES_MAX:
+        read_s = inputs.fetched_s - inputs.started_s
+        waited_s = asyncio.get_running_loop().time() - inputs.fetched_s
+        if is_outdated(read_s, waited_s, self._period_s) and sync.fetch_count < FETCHES_MAX:
             return False
 
         # At zero replicas, the ScaledToZero condition determines whether metrics are needed.
@@ -206,9 +226,15 @@ class MetricsReader:
         self._pacer = Pacer(SAMPLES_PER_S, UNPACED_SAMPLES_MAX)
 
     async def observe(
-        self, autoscaler: Autoscaler, hpa: HorizontalPodAutoscaler, scale: Scale | ScaleFailure
+        self,
+        autoscaler: Autoscaler,
+        hpa: HorizontalPodAutoscaler,
+        scale: Scale | ScaleFailure,
+        period_s: float = math.inf,
     ) -> tuple[Observation, tuple[float, ...]]:
         """Read all metrics concurrently, unless the decision needs none or the selector is invalid or ambiguous.
+
+        A metric whose result is outdated when the slowest read finishes is read once more. See `is_outdated`.
 
         Returns:
             The observation, in which a failed metric is a `ReadFailure`, and each metric's read time in seconds.
@@ -231,7 +257,7 @@ class MetricsReader:
 
         annotation = get_queries(hpa.metadata) if self._query_annotations else Queries()
         queries = [build_query(autoscaler, metric, selector, annotation) for metric in autoscaler.metrics]
-        results = await self._read_all(queries)
+        results = await self._read_all(queries, period_s)
 
         # Like upstream, list the pods after reading the samples. A pod created in between counts as missing.
         pods = self._pods.matching(namespace, selector)
@@ -268,12 +294,25 @@ class MetricsReader:
         pods_cost = count_samples(1, 0, pods) + sum(len(pod.labels) for pod in pods) / CHECKS_PER_SAMPLE
         await self._pacer.wait(max(sample_count, pods_cost))
 
-    async def _read_all(self, queries: list[MetricQuery | ReadFailure]) -> list[tuple[Reading, float]]:
+    async def _read_all(self, queries: list[MetricQuery | ReadFailure], period_s: float) -> list[tuple[Reading, float]]:
         if len(queries) == 1:  # The usual case needs no extra task.
             return [await self._read(queries[0])]
-        distinct = list(dict.fromkeys(queries))
-        results = dict(zip(distinct, await asyncio.gather(*map(self._read, distinct)), strict=True))
+        results = await self._read_distinct(queries)
+
+        slowest_s = max((read_s for _, read_s in results.values()), default=0.0)
+        outdated = [
+            query for query, (_, read_s) in results.items() if is_outdated(read_s, slowest_s - read_s, period_s)
+        ]
+        if outdated:
+            results |= await self._read_distinct(outdated)
         return [results[query] for query in queries]
+
+    async def _read_distinct(
+        self, queries: list[MetricQuery | ReadFailure]
+    ) -> dict[MetricQuery | ReadFailure, tuple[Reading, float]]:
+        distinct = list(dict.fromkeys(queries))
+        results = await asyncio.gather(*map(self._read, distinct))
+        return dict(zip(distinct, results, strict=True))
 
     async def _read(self, query: MetricQuery | ReadFailure) -> tuple[Reading, float]:
         if isinstance(query, ReadFailure):

@@ -37,6 +37,7 @@ class Inputs(msgspec.Struct, frozen=True, gc=False):
         history: The history to decide from.
         observation: The scale, status, pods and metric samples, as the algorithm takes them.
         durations_s: The read time of each metric, in spec order. Empty if no metrics were needed.
+        started_s: The loop time at which the reads started.
         fetched_s: The loop time at which the reads finished.
     """
 
@@ -44,6 +45,7 @@ class Inputs(msgspec.Struct, frozen=True, gc=False):
     history: LoadedHistory
     observation: Observation
     durations_s: tuple[float, ...]
+    started_s: float
     fetched_s: float
 
 

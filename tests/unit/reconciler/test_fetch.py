@@ -19,6 +19,7 @@ from tests.support.control_loop.objects import (
     BACKLOG,
     CPU,
     HITS,
+    KEY,
     NAMESPACE,
     REQUESTS_PER_POD,
     autoscaler,
@@ -91,6 +92,51 @@ async def test_resumed_sync_uses_latest_status_and_resource_version() -> None:
     fixture.metrics.while_reading.append(lambda: fixture.update(status=Status(7, 7)))
     await fixture.sync()
     assert (fixture.records[0].autoscaler.version, fixture.records[0].observation.status) == ("2", Status(7, 7))
+
+
+@pytest.mark.parametrize("slow_read_s", [16, 28])
+async def test_sample_that_aged_behind_a_slow_metric_does_not_scale_down(slow_read_s: float) -> None:
+    fixture = ControllerFixture()
+    fixture.add(autoscaler(BACKLOG, CPU), scale(4))
+    fixture.set_usage(10, 10, 10, 10)
+    fixture.metrics.responses[EXTERNAL] = ExternalReading((1000,))
+    fixture.metrics.read_s[EXTERNAL] = slow_read_s
+    asyncio.get_running_loop().call_later(1, fixture.set_usage, 400, 400, 400, 400)
+
+    await fixture.sync()
+
+    assert fixture.records[-1].decision.desired == 8
+    assert fixture.metrics.queries == [EXTERNAL, RESOURCE, RESOURCE]
+
+
+@pytest.mark.parametrize(("external_s", "resource_s"), [(14, 0), (28, 20), (28, 28)])
+async def test_reads_are_not_repeated_if_they_are_recent_or_similarly_slow(
+    external_s: float, resource_s: float
+) -> None:
+    fixture = with_metrics(BACKLOG, CPU)
+    fixture.metrics.read_s = {EXTERNAL: external_s, RESOURCE: resource_s}
+    await fixture.sync()
+    assert fixture.metrics.queries == [EXTERNAL, RESOURCE]
+
+
+@pytest.mark.parametrize(
+    ("read_s", "waited_s", "fetch_count"), [(4, 10, 1), (4, 12, 2), (14, 2, 1), (28, 14, 1), (28, 16, 2)]
+)
+async def test_age_of_parked_result_counts_from_the_start_of_the_reads(
+    read_s: float, waited_s: float, fetch_count: int
+) -> None:
+    fixture = with_metrics(BACKLOG)
+    fixture.metrics.read_s[EXTERNAL] = read_s
+    queue = fixture.controller.queue
+    queue.add(KEY)
+    await queue.get()
+    await fixture.controller.reconcile_key(KEY)  # Parks the sync. No worker resumes it.
+    queue.done(KEY)
+    await asyncio.sleep(read_s + waited_s)
+
+    await fixture.sync()
+
+    assert fixture.metrics.queries == [EXTERNAL] * fetch_count
 
 
 async def test_metrics_are_fetched_if_scaled_to_zero_condition_arrives_during_sync() -> None:
