@@ -30,6 +30,10 @@ RUN /opt/build/bin/pip wheel --no-cache-dir --no-build-isolation --no-deps --whe
  && /opt/hpa-controller/bin/python -m compileall -q --invalidation-mode unchecked-hash /opt/hpa-controller/lib
 
 FROM ${BASE}
+# The release workflow adds the version, revision, source and creation time.
+LABEL org.opencontainers.image.title="hpa-controller" \
+      org.opencontainers.image.description="A standalone Kubernetes Horizontal Pod Autoscaler controller" \
+      org.opencontainers.image.licenses="Apache-2.0"
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends ca-certificates python3 \
  && rm -rf /var/lib/apt/lists/*

@@ -18,10 +18,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.11"
       - run: .ci/run fast
@@ -30,21 +30,26 @@ jobs:
     runs-on: ubuntu-24.04
     # Without a cache, this job also compiles Kubernetes.
     timeout-minutes: 120
+    env:
+      DEBIAN_MIRROR: ${{ vars.DEBIAN_MIRROR }}
     steps:
-      - uses: actions/checkout@v5
+      - name: Check the repository variable DEBIAN_MIRROR
+        run: |
+          : "${DEBIAN_MIRROR:?set this repository variable to the URL of a Debian mirror, which provides Prometheus 3}"
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.11"
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
           go-version: "1.26"
           check-latest: true
           cache: false
       - name: Install micromamba, which provides Helm, kubeadm, actionlint and older Kubernetes releases
-        uses: mamba-org/setup-micromamba@v2
-      - uses: actions/cache@v4
+        uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
+      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:
           path: ~/.cache/hpa-controller
           key: e2e-tools-${{ hashFiles('tests/support/cluster/tools/**', 'tests/support/cluster/install_*.py') }}
@@ -54,21 +59,19 @@ jobs:
           sudo apt-get install --yes debian-archive-keyring uidmap
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run cluster
-        env:
-          DEBIAN_MIRROR: ${{ vars.DEBIAN_MIRROR }}
 
   kind:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.11"
-      - uses: azure/setup-helm@v4
-      - uses: helm/kind-action@v1
+      - uses: azure/setup-helm@1a275c3b69536ee54be43f2070a358922e12c8d4 # v4.3.1
+      - uses: helm/kind-action@ef37e7f390d99f746eb8b610417061a60e82a6cc # v1.14.0
         with:
           install_only: true
       - run: make kind
@@ -101,10 +104,10 @@ jobs:
       matrix:
         python: ["3.12", "3.13", "3.14", "3.15"]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: ${{ matrix.python }}
       - run: make test

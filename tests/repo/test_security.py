@@ -68,3 +68,11 @@ def test_image_installs_dependencies_by_hash(name: str) -> None:
     requirements = re.findall(r"^\w.*", text, re.MULTILINE)
     assert requirements
     assert all("--hash=sha256:" in line for line in requirements)
+
+
+def test_workflows_pin_actions_by_commit() -> None:
+    workflows = "".join(path.read_text() for path in (ROOT / ".github" / "workflows").iterdir())
+    actions = re.findall(r"uses: (?!\./)(.*)", workflows)
+    assert actions
+    for action in actions:
+        assert re.fullmatch(r"[\w/-]+@[0-9a-f]{40} # v[\d.]+", action)

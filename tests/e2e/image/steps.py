@@ -74,7 +74,7 @@ def parse_stages(text: str) -> list[Stage]:
             found.append(
                 Stage(name.strip(), re.sub(r"\$\{(\w+)\}", lambda match: arguments[match[1]], base.strip()), [])
             )
-        elif kind in ("RUN", "COPY", "WORKDIR", "ENV", "USER", "EXPOSE", "ENTRYPOINT", "CMD"):
+        elif kind in ("RUN", "COPY", "WORKDIR", "ENV", "LABEL", "USER", "EXPOSE", "ENTRYPOINT", "CMD"):
             found[-1].steps.append((kind, rest.strip()))
         else:
             raise ImageError(f"unsupported Dockerfile instruction {kind}: {line}")
