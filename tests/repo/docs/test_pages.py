@@ -1,5 +1,6 @@
 """The tables and examples in the documentation match the code."""
 
+import importlib.util
 import pkgutil
 import re
 from pathlib import Path
@@ -61,6 +62,14 @@ def test_upstream_name_table_refers_to_existing_code() -> None:
     assert rows
     for name, module in rows:
         assert callable(pkgutil.resolve_name(f"controller.{module}:{name}"))
+
+
+def test_feature_tables_refer_to_existing_modules() -> None:
+    section = read_page("architecture.md").partition("## Defaults under load")[2].partition("## Tools")[0]
+    cells = re.findall(r"^\| [^|]+ \| (`[^|]+) \|", section, re.MULTILINE)
+    assert cells
+    for module in re.findall(r"`(.+?)`", " ".join(cells)):
+        assert importlib.util.find_spec(f"controller.{module}"), module
 
 
 def test_plugin_guide_shows_example_code() -> None:
