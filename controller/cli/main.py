@@ -79,7 +79,7 @@ _REMOVED_COMMANDS: Final = {
     "record": "it was removed in 0.5; `explain -o json` prints the inputs of a sync",
     "replay": "it was removed in 0.5; use `explain --at` for a past decision, or try a setting in shadow mode",
 }
-"""What to use instead of each command of an earlier version."""
+"""The replacement for each command of an earlier version."""
 
 _ALIASES: Final = {
     "promote": ("modes", "--set=write"),

@@ -22,7 +22,7 @@ _IGNORES_VALUE: Final = re.compile(r"count.*|group|absent.*|timestamp|present_ov
 _COUNTS_SCRAPES: Final = frozenset(("count_over_time", "sum_over_time"))
 
 ResultKind = Literal["series", "total", "average", "extreme", "ratio", "quotient", "count", "number", "unknown"]
-"""What an expression returns.
+"""The kind of value that an expression returns.
 
 `series` has no aggregation yet, and `count` is a number of pods. `ratio` is a quantile or a fraction of one metric
 family. `quotient` divides two different totals, which is an average only if both describe the same pods.

@@ -127,7 +127,7 @@ class Point(msgspec.Struct, frozen=True, rename="camel", gc=False):
 
 
 class HpaState(msgspec.Struct, frozen=True, gc=False):
-    """What an HPA's controller decided at its last sync, and why.
+    """The decision of an HPA's last sync, and its reasons.
 
     Attributes:
         trend: The replica counts after the last `TREND_SYNCS` syncs, oldest first.

@@ -77,8 +77,8 @@ async def test_mode_changes_apply_without_restart(
         assert demoted.status == 0
         await controller.wait_for_metric("hpa_controller_hpas", 1, mode="shadow")
         await assert_no_writes(70)
-        denied = await command(control_plane, "promote", namespace, "--as=nobody", *lease_flags)
-        assert (denied.status, 'User "nobody"' in denied.errors) == (3, True), denied
+        denied = await command(control_plane, "promote", namespace, "--as=stranger", *lease_flags)
+        assert (denied.status, 'User "stranger"' in denied.errors) == (3, True), denied
         assert (await command(control_plane, "promote", namespace, *lease_flags)).status == 0
         await workload.wait_for_replicas(7)
     await admin.delete(f"{CONFIG_MAPS}/modes")

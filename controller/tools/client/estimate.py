@@ -49,7 +49,7 @@ _NO_HISTORY: Final = History(recommendations=())
 
 
 class LocalHpa(msgspec.Struct, frozen=True):
-    """What a command knows about one decodable HPA.
+    """The reported and the calculated state of one decodable HPA.
 
     Attributes:
         autoscaler: The HPA, without the extensions that its controller ignores.

@@ -17,7 +17,7 @@ from controller.tools.summary import HpaState, MetricValue
 
 
 class Facts(msgspec.Struct, frozen=True):
-    """What the cluster reports about an HPA.
+    """The facts that the cluster reports about an HPA.
 
     Attributes:
         state: The result of `summarize_status`.

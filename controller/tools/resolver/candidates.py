@@ -42,7 +42,7 @@ _NOT_LOAD_NAME: Final = re.compile(
 
 
 class Relation(IntEnum):
-    """How closely a series belongs to a workload, the closest first."""
+    """The relations of a series to a workload, the closest first."""
 
     OWN = 0
     """The series is about the workload's pods, or a label names the workload."""

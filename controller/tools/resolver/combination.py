@@ -55,7 +55,7 @@ UNSHARED_WARNING: Final = "this kind of metric often does not fall with more pod
 QUEUE_NAME: Final = re.compile(r"queue|topic|consumer_?group|subscription|backlog|(^|_)lag(_|$)")
 _WORK_NAME: Final = re.compile(r"pending|waiting|message|jobs|tasks|items|depth|length|key_size")
 _TRAFFIC_NAME: Final = re.compile(r"request|connection|session|flight|response|(^|_)rq(_|$)")
-"""What a proxy reports. Each of its replicas sees only its own share."""
+"""The series of proxies. Each replica of a proxy sees only its own share."""
 
 _CLUSTER_LABEL: Final = re.compile(r"(k8s_|kube_|kubernetes_)?cluster(_name|_id)?|(deployment_)?env(ironment)?")
 _PART_LABEL: Final = re.compile(

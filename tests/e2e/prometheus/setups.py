@@ -49,7 +49,7 @@ class Setup:
 
 
 class _Use(NamedTuple):
-    """How a capture's user scales. `loaded` is the label value of an exporter's series for this workload."""
+    """A workload that scales on a capture. `loaded` is the label value of an exporter's series for this workload."""
 
     metric: str
     loaded: str = ""

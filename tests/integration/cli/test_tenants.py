@@ -1,4 +1,4 @@
-"""What tenants write affects only their own rows, and reaches a pasted command only as an argument."""
+"""A tenant's text affects only that tenant's rows, and reaches a pasted command only as an argument."""
 
 import json
 import pkgutil
