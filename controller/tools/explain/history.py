@@ -14,7 +14,7 @@ from controller.util.timestamps import format_rfc3339, format_rfc3339_ms
 
 _RESCALE: Final = re.compile(r"New size: ([0-9]{1,10}); reason: ?(.*)")
 CONTEXT_MS: Final = 5 * 60_000
-"""The ranges before and after the time in `explain --at` that are searched for decisions."""
+"""The distance around the time in `explain --at` within which to look for decisions."""
 _KINDS_WITH_EVENT: Final = ("up", "down", "failure")
 _EVENT_DELAYS_S: Final = range(-2, 11)
 """The possible delays from a sync to its Event, which is created after the scale write."""
