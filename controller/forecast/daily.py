@@ -70,7 +70,7 @@ def build_plan(autoscaler: Autoscaler, loads: Sequence[Sequence[float]], start_u
     Args:
         autoscaler: The HPA, whose bounds and behavior apply in the back-test.
         loads: The load in pods at the target, with the shape (metrics, minutes). Missing minutes are NaN.
-        start_up_ns: The time until a new pod is ready.
+        start_up_ns: The time until a new pod is ready, plus the warm-up that the HPA declares.
     """
     minutes = zip(*(item[-HISTORY_DAYS * DAY_MINUTES :] for item in loads), strict=True)
     load = [max((max(value, 0.0) for value in row if math.isfinite(value)), default=_MISSING) for row in minutes]

@@ -188,7 +188,9 @@ class Forecaster:
                     loads.append(array("d", (totals.get(time_s, math.nan) / target for time_s in times_s)))
         if not loads:
             raise next(iter(skipped.values()))
-        plan = await asyncio.to_thread(build_plan, entry.autoscaler, loads, entry.start_up_ns)
+        # Pods that are still warming up at the peak would hide their share of it from the history.
+        lead_ns = entry.start_up_ns + entry.warm_up_ns
+        plan = await asyncio.to_thread(build_plan, entry.autoscaler, loads, lead_ns)
         note = f", no history for {' and '.join(skipped)}" if skipped else ""
         return DailyPlan(plan.floors, plan.back_test + note, plan.problem and plan.problem + note)
 

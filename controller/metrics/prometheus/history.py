@@ -42,6 +42,9 @@ _HASH_MAX: Final = 10
 RATE_S: Final = 120
 """The range of the rate of CPU usage."""
 
+MATURE_AGE_S: Final = 3_600
+"""The age at which a pod has certainly finished a warm-up that nobody declared."""
+
 _LOOKBACK_S: Final = 300
 """The age of the oldest sample that an instant selector returns, by Prometheus's default."""
 
@@ -70,25 +73,27 @@ class LoadHistory:
         """Build the query from cAdvisor's series or the metric's definition, or raise `PrometheusError`.
 
         A pod counts only from the age `warm_age_s`. Otherwise, the start-up usage of the pods that the floor adds would
-        look like a daily peak, and raise the floor further.
+        look like a daily peak, and raise the floor further. The warm-up may last longer than is known, so no pod counts
+        for more than the busiest pod of `MATURE_AGE_S`. Without such a pod, the result is NaN, which `read` omits.
         """
         namespace = autoscaler.namespace
         pods = build_pod_name_pattern(autoscaler.spec.target)
         if isinstance(metric, ResourceMetric | ContainerResourceMetric) and metric.name == "cpu":
             container = '!~"|POD"' if isinstance(metric, ResourceMetric) else f"={quote_string(metric.container)}"
             matchers = f"namespace={quote_string(namespace)},pod=~{quote_string(pods)},container{container}"
-            return ScopedQuery(_sum_warm_cpu(matchers, warm_age_s), Scope(namespace))
+            total = _sum_capped(_measure_cpu(matchers, warm_age_s), _measure_cpu(matchers, MATURE_AGE_S))
+            return ScopedQuery(total, Scope(namespace))
         if isinstance(metric, ResourceMetric | ContainerResourceMetric | UnknownMetric):
             raise PrometheusError("no history query for this type of metric", "query")
 
         query = _to_metric_query(namespace, metric)
         if (complete := self._find_complete_query(query, annotation)) is not None:
             if isinstance(metric, PodsMetric):
-                return ScopedQuery(_sum_over_pods(_keep_warm(complete.text, warm_age_s), pods), complete.scope)
+                return ScopedQuery(_sum_warm_pods(_keep_pods(complete.text, pods), warm_age_s), complete.scope)
             return complete
         if self._render_rule and (rendered := await self._render_rule(query, pods)):
             if isinstance(metric, PodsMetric):
-                return ScopedQuery(f"sum({_keep_warm(rendered.text, warm_age_s)})", rendered.scope)
+                return ScopedQuery(_sum_warm_pods(rendered.text, warm_age_s), rendered.scope)
             return rendered
         raise PrometheusError(f"no Prometheus query is defined for metric {metric.metric.name}", "undefined")
 
@@ -136,31 +141,41 @@ class LoadHistory:
         await self._server.close()
 
 
-def _sum_warm_cpu(matchers: str, warm_age_s: int) -> str:
-    """Sum the CPU usage of the containers that were already warm when the range of the rate began."""
+def _measure_cpu(matchers: str, age_min_s: int) -> str:
+    """Return each pod's CPU usage in the containers that had an age of `age_min_s` when the range of the rate began."""
     counter = f"container_cpu_usage_seconds_total{{{matchers}}}"
-    age_s = warm_age_s + RATE_S
+    age_s = age_min_s + RATE_S
     existed = f"{counter} offset {age_s}s"
     # A restarted container has a new series, unless the labels `id` and `name` are dropped. Its counter then resets.
     restarted = f"resets({counter}[{age_s + _LOOKBACK_S}s]) > 0"
     usage = f"rate({counter}[{RATE_S}s]) and {existed} unless {restarted}"
     # The same container may be scraped by several jobs.
-    return f"sum(max by (pod, container) ({usage}))"
+    return f"sum by (pod) (max by (pod, container) ({usage}))"
 
 
-def _keep_warm(promql: str, warm_age_s: int) -> str:
-    """Keep the series of a per-pod result that have had a value at every step since before their warm-up."""
+def _sum_warm_pods(promql: str, warm_age_s: int) -> str:
+    """Sum the series of a per-pod result that have had a value at every step since before their warm-up."""
     steps = math.ceil((warm_age_s + RATE_S) / STEP_S) + 1
-    # The range covers the same steps whether or not it includes its start, which changed in Prometheus 3.
-    range_s = steps * STEP_S - 1
-    # A line break ends any comment in the query.
-    return f"({promql}\n) and count_over_time(({promql}\n)[{range_s}s:{STEP_S}s]) >= {steps}"
+    values = f"({promql}\n)"  # A line break ends any comment in the query.
+    warm = f"{values} and count_over_time({values}{_format_subquery(steps)}) >= {steps}"
+    mature = f"{values} and count_over_time({values}{_format_subquery(1)} offset {MATURE_AGE_S}s)"
+    return _sum_capped(warm, mature)
 
 
-def _sum_over_pods(promql: str, pod_pattern: str) -> str:
-    """Sum a result over the matching pods. It may cover other pods too, and PromQL can filter it only by a join."""
-    marked = f'label_replace({promql}, "is_target", "true", "pod", {quote_string(pod_pattern)})'
-    return f'sum({marked} and on (is_target) label_replace(vector(1), "is_target", "true", "", ""))'
+def _format_subquery(steps: int) -> str:
+    """Return a range that has the same steps whether or not it includes its start, which changed in Prometheus 3."""
+    return f"[{steps * STEP_S - 1}s:{STEP_S}s]"
+
+
+def _sum_capped(warm: str, mature: str) -> str:
+    """Sum the warm pods, each with at most the value of the busiest mature pod."""
+    return f"sum(clamp_max({warm}, scalar(max({mature}))))"
+
+
+def _keep_pods(promql: str, pod_pattern: str) -> str:
+    """Keep the matching pods of a result. It may cover other pods too, and PromQL can filter it only by a join."""
+    marked = f'label_replace({promql}\n, "is_target", "true", "pod", {quote_string(pod_pattern)})'
+    return f'{marked} and on (is_target) label_replace(vector(1), "is_target", "true", "", "")'
 
 
 def _to_metric_query(namespace: str, metric: PodsMetric | ObjectMetric | ExternalMetric) -> NamedQuery:

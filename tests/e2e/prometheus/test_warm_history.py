@@ -16,7 +16,7 @@ from tests.support import builders as b
 HOUR_S = 3_600
 SPIKE_S = 1_200
 LIVES = {
-    "old": [("a", 0, 4 * HOUR_S)],
+    "old": [("a", -2 * HOUR_S, 4 * HOUR_S)],
     "new": [("a", HOUR_S, 4 * HOUR_S)],
     "restarted": [("a", 0, HOUR_S), ("b", HOUR_S + 20, 4 * HOUR_S)],
     "restarted without an id": [("", 0, HOUR_S + 600), ("", HOUR_S + 620, 4 * HOUR_S)],
@@ -49,15 +49,17 @@ async def test_start_up_usage_is_not_in_the_history(tmp_path: Path, major_versio
     async with Prometheus.start(tmp_path, tmp_path / "log", major_version=major_version) as prometheus:
         history = LoadHistory(PrometheusServer(ServerSettings(prometheus.url)))
         try:
-            for metric, warm in ((b.cpu(70), 5), (b.pods_metric(1000, name="busy"), 2)):
+            for metric, warm, counted in ((b.cpu(70), 5, 3), (b.pods_metric(1000, name="busy"), 2, 2)):
                 totals = []
                 for warm_age_s in (SPIKE_S, 120):
                     query = await history.build_query(b.hpa(metric), metric, annotation, warm_age_s)
-                    totals.append(await history.read(query, zero_s, zero_s + 3 * HOUR_S))
+                    totals.append(await history.read(query, zero_s - 2 * HOUR_S, zero_s + 3 * HOUR_S))
                 fitting, too_short = totals
 
                 assert max(fitting.values()) == pytest.approx(warm, rel=0.01)
                 assert fitting[zero_s + HOUR_S + 900] == pytest.approx(1, rel=0.01), "only the old pod is warm"
-                assert max(too_short.values()) > 10
+                # With a longer warm-up than declared, a busy pod counts only as much as a mature one.
+                assert too_short[zero_s + HOUR_S + 900] == pytest.approx(counted, rel=0.01)
+                assert min(too_short) > zero_s - HOUR_S, "no pod is mature before that"
         finally:
             await history.close()

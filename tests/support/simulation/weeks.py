@@ -6,20 +6,21 @@ The model has a step of one minute. Load and usage are in pods at the target.
 import math
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from hypothesis import strategies as st
 
 from controller.forecast.daily import DAY_MINUTES
 from controller.forecast.warm_up import get_warm_age_s
-from controller.metrics.prometheus.history import RATE_S
+from controller.metrics.prometheus.history import MATURE_AGE_S, RATE_S
 from tests.support.simulation.curve import MINUTE_NS
 
 DAYS: Final = 42
 REPLICAS_MAX: Final = 200
 _WINDOW_MINUTES: Final = 5
 _RATE_MINUTES: Final = RATE_S // 60
+_MATURE_MINUTES: Final = MATURE_AGE_S // 60
 
 Planner = Callable[["Workload", Sequence[float]], Sequence[int]]
 """Returns the floor for each minute of the day after a history. Missing minutes are NaN."""
@@ -32,8 +33,9 @@ class Workload:
     Attributes:
         idle: The usage of a pod without load.
         spike: The additional usage of a pod until it is ready and warm.
-        warm_up_minutes: The time for which the spike continues after readiness. The HPA's annotation declares it.
+        warm_up_minutes: The time for which the spike continues after readiness.
         restart_minute: The time of day at which half of the containers restart.
+        is_declared: Whether the HPA's annotation declares the warm-up.
     """
 
     base: int
@@ -44,6 +46,17 @@ class Workload:
     start_up_minutes: int
     warm_up_minutes: int
     restart_minute: int
+    is_declared: bool = True
+
+    @property
+    def declared_ns(self) -> int:
+        """The value of the `warm-up` annotation."""
+        return self.warm_up_minutes * MINUTE_NS if self.is_declared else 0
+
+    @property
+    def lead_ns(self) -> int:
+        """The start-up time that the controller plans with."""
+        return self.start_up_minutes * MINUTE_NS + self.declared_ns
 
     @property
     def needed(self) -> int:
@@ -53,7 +66,7 @@ class Workload:
     @property
     def warm_age_s(self) -> int:
         """The age from which the controller counts a pod."""
-        return get_warm_age_s(self.start_up_minutes * MINUTE_NS, self.warm_up_minutes * MINUTE_NS)
+        return get_warm_age_s(self.start_up_minutes * MINUTE_NS, self.declared_ns)
 
 
 WORKLOADS: Final = st.builds(
@@ -66,21 +79,24 @@ WORKLOADS: Final = st.builds(
     start_up_minutes=st.integers(1, 40),
     warm_up_minutes=st.integers(0, 20),
     restart_minute=st.integers(0, DAY_MINUTES - 1),
+    is_declared=st.booleans(),
 )
 JVM: Final = Workload(4, 12, 60, idle=0.1, spike=5.7, start_up_minutes=1, warm_up_minutes=0, restart_minute=100)
 SLOW: Final = Workload(4, 12, 240, idle=0.5, spike=8, start_up_minutes=25, warm_up_minutes=10, restart_minute=530)
+UNDECLARED: Final = replace(JVM, warm_up_minutes=20, is_declared=False)
+SHORT_PEAK: Final = Workload(3, 8, 20, idle=0.3, spike=10, start_up_minutes=1, warm_up_minutes=20, restart_minute=464)
 
 
-def run_weeks(workload: Workload, plan: Planner, warm_age_s: int | None) -> list[Sequence[int]]:
-    """Return the floors of each day. The history has the containers from `warm_age_s`, or all if that is None."""
-    age_minutes = 0 if warm_age_s is None else math.ceil(warm_age_s / 60) + _RATE_MINUTES
+def run_weeks(workload: Workload, plan: Planner, *, is_filtered: bool = True) -> list[Sequence[int]]:
+    """Return the floors of each day. The history is filtered as by the controller's query, or has all usage."""
+    age_minutes = math.ceil(workload.warm_age_s / 60) + _RATE_MINUTES
     started = [-DAY_MINUTES] * workload.base  # The minute at which the container of each pod started.
     recommendations: deque[int] = deque(maxlen=_WINDOW_MINUTES)
     usages: deque[list[float]] = deque(maxlen=_RATE_MINUTES)
     history: list[float] = []
     state: tuple[int, list[int]] = (0, [])
     changed = 0
-    settling_minutes = max(age_minutes, workload.start_up_minutes + workload.warm_up_minutes) + _RATE_MINUTES
+    settling_minutes = max(age_minutes, _MATURE_MINUTES) + _RATE_MINUTES
     days = []
     for day in range(DAYS):
         floors = plan(workload, history)
@@ -105,9 +121,8 @@ def run_weeks(workload: Workload, plan: Planner, warm_age_s: int | None) -> list
 
             ages = [now - start for start in started]
             usages.append(_measure(workload, load, ages))
-            counted = [index for index, age in enumerate(ages) if age >= age_minutes]
-            total = sum(usage[index] for usage in usages for index in counted if index < len(usage))
-            history.append(total / len(usages) if counted else math.nan)
+            rates = [sum(usage[pod] for usage in usages if pod < len(usage)) / len(usages) for pod in range(replicas)]
+            history.append(_sum_warm(rates, ages, age_minutes) if is_filtered else sum(rates))
     return days
 
 
@@ -117,6 +132,16 @@ def assert_settled(workload: Workload, days: Sequence[Sequence[int]]) -> None:
     assert len({max(floors) for floors in days[-7:]}) == 1
     costs = [sum(floors) for floors in days[-7:]]
     assert max(costs) <= 1.02 * min(costs)
+
+
+def _sum_warm(rates: Sequence[float], ages: Sequence[int], age_minutes: int) -> float:
+    """Return the result of the history's query. tests/e2e/prometheus/test_warm_history.py checks the real query."""
+    mature = [rate for rate, age in zip(rates, ages, strict=True) if age >= _MATURE_MINUTES]
+    warm = [rate for rate, age in zip(rates, ages, strict=True) if age >= age_minutes]
+    if not mature or not warm:
+        return math.nan
+    cap = max(mature)
+    return sum(min(rate, cap) for rate in warm)
 
 
 def _measure(workload: Workload, load: float, ages: Sequence[int]) -> list[float]:
