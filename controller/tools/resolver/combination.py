@@ -58,6 +58,9 @@ _TRAFFIC_NAME: Final = re.compile(r"request|connection|session|flight|response|(
 """The series of proxies. Each replica of a proxy sees only its own share."""
 
 _CLUSTER_LABEL: Final = re.compile(r"(k8s_|kube_|kubernetes_)?cluster(_name|_id)?|(deployment_)?env(ironment)?")
+_TENANT_LABEL: Final = re.compile(r"(^|_)(vhost|db|database|datname|tenant|account)(_name|_id)?$")
+"""Labels that divide a shared server, so that two of its users can have a queue of the same name."""
+
 _PART_LABEL: Final = re.compile(
     r"(^|[_.])(partition|shard|code|status|method|verb|path|route|handler|uri|protocol|flags|outcome|result)([_.]|$)"
 )
@@ -151,6 +154,13 @@ def list_parts(plan: Plan) -> list[str]:
     selection = plan.selection
     groups = group_by(selection.series, [selection.owner_label])
     return sorted({label for group in groups for label in list_varying(group)} - set(plan.copy_labels))
+
+
+def has_parts_across_targets(plan: Plan) -> bool:
+    """Return whether several scrape targets report the same thing, and their series were not found to be copies."""
+    groups = group_by(plan.selection.series, plan.selection.dimensions)
+    has_several_targets = any(len(list_values(group, "instance")) > 1 for group in groups)
+    return has_several_targets and "instance" not in plan.copy_labels
 
 
 def _names_queue(selection: Selection) -> bool:
@@ -261,8 +271,10 @@ def _pin_identity(selection: Selection) -> None:
     for label, value in get_shared_labels(selection.series).items():
         is_subject = not (is_chosen or label in selection.target_labels or _PART_LABEL.search(label))
         is_place = label in ("job", "namespace") or _CLUSTER_LABEL.fullmatch(label)
-        can_change = VOLATILE_LABEL.search(label) or _ADDRESS.search(value)
-        if (is_place or is_subject) and not can_change and not selection.selector.mentions(label):
+        is_tenant = not selection.name_label and _TENANT_LABEL.search(label)
+        is_volatile = VOLATILE_LABEL.search(label) and not is_tenant
+        can_change = is_volatile or _ADDRESS.search(value)
+        if (is_place or is_subject or is_tenant) and not can_change and not selection.selector.mentions(label):
             selection.keep(Matcher(label, "=", value))
     if not selection.name_label:
         selection.evidence.append("no label names the workload or its pods, so it is an External metric")
@@ -411,12 +423,17 @@ def _find_replica_labels(plan: Plan) -> tuple[str, ...]:
         return ()
     if plan.is_counter and not _names_queue(selection):
         return ()
-    groups = group_by(selection.series, selection.dimensions)
-    is_added_across_targets = any(len(list_values(group, "instance")) > 1 for group in groups)
-    if is_added_across_targets and "instance" not in plan.copy_labels:
+    if has_parts_across_targets(plan):
         return ()
     labels = [label for label in list_labels(selection.series) if label in selection.target_labels]
-    return tuple(filter(VOLATILE_LABEL.search, labels))
+    replica_labels = tuple(filter(VOLATILE_LABEL.search, labels))
+
+    # A producer counts its own messages, whereas a broker's exporter repeats the broker's count.
+    if plan.is_counter and replica_labels and "instance" not in plan.copy_labels:
+        problem = f"a second pod with {selection.given.name} may repeat its count or may have its own share"
+        readings = (replace(plan, replica_labels=replica_labels), plan)
+        raise SeveralPlansError(f"{problem}; choose the first query for a broker's exporter, or the second", readings)
+    return replica_labels
 
 
 def _check_shared_gauge(plan: Plan, workload: WorkloadFacts) -> None:
@@ -467,7 +484,10 @@ def _describe(plan: Plan, kind: SeriesType) -> None:
     if plan.copy_labels:
         evidence.append(f"series that differ only in {', '.join(plan.copy_labels)} are copies, and count once")
     elif plan.replica_labels:
-        evidence.append("another pod of the exporter would report the same value, which then counts once")
+        evidence.append(
+            "assumed: a second pod of the exporter would repeat this value, so only the larger counts; "
+            "if each pod would have its own share, use --query with sum()"
+        )
     evidence += (f"left out: {reason}" for reason in selection.doubled)
 
     if not kind.is_certain:

@@ -170,7 +170,8 @@ class PlanRenderer:
                 clauses.append(f"and max by ({self._pod}) ({scrapes}) >= {COMPLETE_SCRAPES}")
         if plan.is_absent_zero:
             liveness = self._select_target(self._get_liveness_name())
-            scrapes = f"sum_over_time({liveness}{self._format_window(_IDLE_SCRAPES)})"
+            # The range has a margin, so it can still hold enough scrapes just after the first failed one.
+            scrapes = f"{liveness} * sum_over_time({liveness}{self._format_window(_IDLE_SCRAPES)})"
             clauses.append(f"or 0 * (min by ({self._pod}) ({scrapes}) >= {_IDLE_SCRAPES})")
             clauses.append(f"unless count by ({self._pod}) ({series})")
         return "\n".join(clauses)

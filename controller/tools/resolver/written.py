@@ -11,7 +11,12 @@ from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.promql.queries import parse_query, restrict_to_namespace
 from controller.metrics.prometheus.promql.selectors import format_matchers
 from controller.tools.query_shape import QueryShape, SelectorUse
-from controller.tools.resolver.combination import UNSHARED_NAME, UNSHARED_WARNING, infer_target_type
+from controller.tools.resolver.combination import (
+    UNSHARED_NAME,
+    UNSHARED_WARNING,
+    has_parts_across_targets,
+    infer_target_type,
+)
 from controller.tools.resolver.definition import (
     DerivedMetric,
     add_guard,
@@ -170,11 +175,22 @@ def _find_doubts(use: SelectorUse, plan: Plan) -> Iterator[str]:
         yield selection.sharing_doubt
     if selection.copy_doubt and use.find_merge("instance") == "sum" and not plan.is_counter:
         yield selection.copy_doubt
+    if _drops_parts(use, plan):
+        yield f"the targets report different values of {use.selector.name}, but only the largest counts; use sum()"
     if selection.type_doubt and use.reads_value:
         yield f"{use.selector.name} needs rate() if it is a counter: {selection.type_doubt}"
     if use.is_rate and use.range_s < (SCRAPES_PER_WINDOW - 1) * plan.interval_s:
         needed = format_range(SCRAPES_PER_WINDOW * plan.interval_s)
         yield f"a late scrape can empty the range; four scrape intervals are {needed}"
+
+
+def _drops_parts(use: SelectorUse, plan: Plan) -> bool:
+    """Return whether a total treats the series of several exporters as copies, although they differ."""
+    selection = plan.selection
+    is_total = any(item.operation == "sum" for item in use.aggregations[1:])
+    takes_largest = is_total and use.find_merge("instance") == "max"
+    are_parts = has_parts_across_targets(plan) and not selection.copy_doubt
+    return takes_largest and are_parts and not selection.owner_label
 
 
 async def define_query(resolver: Resolver, workload: WorkloadFacts, promql: str, overrides: Overrides) -> DerivedMetric:

@@ -397,6 +397,22 @@ async def test_doctor_names_the_fault(bench: Bench, name: str, event_name: str, 
     assert [(item.code, text in item.text) for item in review.findings] == ([(code, True)] if code else []), review
 
 
+async def test_doctor_reports_assumed_copies_that_differ(bench: Bench) -> None:
+    setup = SETUPS["queue-gauge"]
+    metric = await get_metric(bench, setup.name)
+
+    def export(members: Sequence[Member]) -> Iterator[Export]:
+        for item in setup.export(members):
+            yield item._replace(load=0.7 * item.load)
+            second = item.target | {"instance": "10.5.0.9:9308", "pod": "exporter-9"}
+            yield item._replace(target=second, load=0.3 * item.load)
+
+    await bench.store(dataclasses.replace(setup, export=export), Event(), "shares")
+    resolver = bench.open_resolver(bench.event_s + FAULT_S, "shares")
+    review = await review_metric(resolver, bench.client, build_workload(setup, Event(), FAULT_S), metric)
+    assert ["only the largest counts" in item.text for item in review.findings] == [True]
+
+
 async def test_doctor_offers_a_command_for_a_broken_query(bench: Bench) -> None:
     missed = []
     for setup in generate_setups():

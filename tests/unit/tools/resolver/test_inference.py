@@ -95,6 +95,12 @@ def exporters(*values: float | Callable[[int], float]) -> list[Series]:
         ),
         ("depth", "gauge", exporters(moving, moving), 'sum(max without (instance) (depth{job="q",queue="a"}))'),
         ("depth", "gauge", exporters(10, 90), 'sum(depth{job="q",queue="a"})'),
+        (
+            'depth{queue="a"}',
+            "gauge",
+            [series(5, namespace="shop", job="q", instance="e", queue="a", vhost="/", policy="ha")],
+            'sum(max without (instance) (depth{queue="a",job="q",vhost="/"}))',
+        ),
     ],
 )
 def test_query_is_derived(name: str, declared: str, found: list[Series], query: str) -> None:
@@ -105,6 +111,7 @@ def test_query_is_derived(name: str, declared: str, found: list[Series], query: 
     ("name", "declared", "found", "reason"),
     [
         ("depth", "gauge", exporters(15, 15), "may be copies or may add up"),
+        ('sent_total{queue="a"}', "counter", exporters(rising), "may repeat its count or may have its own share"),
         ("work", "", [own(rising)], "may be a counter or a gauge"),
         ("work_total", "", [own(5000)], "may be a counter or a gauge"),
         ("work_total", "gauge", [own(rising)], "may be a counter or a gauge"),
