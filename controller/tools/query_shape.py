@@ -11,6 +11,9 @@ from controller.metrics.prometheus.promql.literals import mask, quote_string
 from controller.metrics.prometheus.promql.queries import parse_query
 from controller.metrics.prometheus.promql.selectors import NAME, Matcher, format_matchers
 
+SCRAPE_WAIT_MAX_S: Final = 10
+"""The longest offset with which a query waits for running scrapes. It is Prometheus's default scrape timeout."""
+
 RATES: Final = frozenset(("rate", "irate", "increase"))
 _PLAIN_NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _OPERATORS: Final = {"Equal": "=", "NotEqual": "!=", "Re": "=~", "NotRe": "!~"}
@@ -107,7 +110,7 @@ class QueryShape:
         uses: The selectors that have a series name.
         kind: What the result is.
         keeps_unit: Whether the result has the unit of its series, or that unit per second.
-        has_offset: Whether a selector reads the past.
+        has_offset: Whether a selector reads the past, beyond the time for which it may wait for a scrape.
         has_fallback: Whether `or` replaces an absent result.
         sets_pod_label: Whether label_replace writes the label `pod`.
     """
@@ -197,7 +200,8 @@ class QueryShape:
         ]
         names = (item.value for item in matchers if item.label == NAME and item.operator == "=")
         name = node.name or next(names, "")
-        self.has_offset |= node.offset is not None and not use.is_auxiliary
+        offset_s = abs(node.offset.total_seconds()) if node.offset else 0
+        self.has_offset |= offset_s > SCRAPE_WAIT_MAX_S and not use.is_auxiliary
         if not name:
             self.keeps_unit = False
             return "series"

@@ -440,7 +440,7 @@ def _check_shared_gauge(plan: Plan, workload: WorkloadFacts) -> None:
     """Ask whether each pod reports its own queue, or all pods report the length of one shared queue."""
     selection = plan.selection
     owner = selection.owner_label
-    if plan.is_counter or not owner or not _names_queue(selection):
+    if plan.is_counter or not owner:
         return
     pairs = [
         (group[0], item)
@@ -449,7 +449,9 @@ def _check_shared_gauge(plan: Plan, workload: WorkloadFacts) -> None:
         if item.get(owner) != group[0].get(owner)
     ]
     has_own_parts = not pairs and len(list_values(selection.series, owner)) > 1
-    if has_own_parts or any(compare(*pair, is_counter=False) == "different" for pair in pairs):
+    likenesses = {compare(*pair, is_counter=False) for pair in pairs}
+    is_work_in_step = likenesses == {"same"} and bool(_WORK_NAME.search(selection.given.name))
+    if has_own_parts or "different" in likenesses or not (is_work_in_step or _names_queue(selection)):
         return
 
     selection.may_be_shared = True
@@ -488,6 +490,8 @@ def _describe(plan: Plan, kind: SeriesType) -> None:
             "assumed: a second pod of the exporter would repeat this value, so only the larger counts; "
             "if each pod would have its own share, use --query with sum()"
         )
+    if selection.owner_label and not plan.is_counter:
+        evidence.append("the pods are sampled at different moments, so a rollout can be off by one replica")
     evidence += (f"left out: {reason}" for reason in selection.doubled)
 
     if not kind.is_certain:

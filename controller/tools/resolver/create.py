@@ -10,7 +10,7 @@ from controller.api import quantity
 from controller.api.annotations import get_queries
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.spec import get_effective_target
+from controller.api.spec import get_effective_target, has_value_target
 from controller.kube.errors import ClientError, Conflict
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.list_watch import Collection, list_objects
@@ -34,6 +34,8 @@ from controller.tools.resolver.written import define_query, force_query
 
 _PROBE_SHARE_MAX: Final = 0.1
 """The share of the target above which probes change the replica count noticeably."""
+
+_NEEDS_PODS: Final = "only the pods report this metric, so nothing could start the workload again from 0 replicas"
 
 
 class CreateRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -129,7 +131,7 @@ class Creator:
         runner = TrialRunner(resolver, self._cluster.client, self._workload)
         target = self._get_target()
         trial = await run_checked(runner, metric, target, self._list_other_metrics())
-        warnings = (*metric.warnings, *_list_trial_warnings(metric, trial, target))
+        warnings = (*metric.warnings, *self._warn_of_new_type(metric), *_list_trial_warnings(metric, trial, target))
         return Draft(await self._build_manifest(metric), metric, target, trial, warnings)
 
     async def force(self, settings: SourceSettings) -> Draft:
@@ -139,7 +141,8 @@ class Creator:
             metric = self._name(force_query(self._workload, self._request.query, target_type, settings))
         except PromqlError as error:
             raise UsageError(f"--query: {error}") from error
-        return Draft(await self._build_manifest(metric), metric, self._get_target(), None, metric.warnings)
+        warnings = (*metric.warnings, *self._warn_of_new_type(metric))
+        return Draft(await self._build_manifest(metric), metric, self._get_target(), None, warnings)
 
     async def write(self, manifest: Manifest, *, is_server_dry_run: bool) -> None:
         """Create or update the HPA. Raise CommandError if the API server rejects it."""
@@ -164,12 +167,30 @@ class Creator:
         """Return the manifest again. A status update since the draft would make a replacement conflict."""
         return await self._build_manifest(draft.metric)
 
-    def _get_target(self) -> str:
+    def _get_kept_target_metric(self) -> NamedMetric | None:
+        """Return the replaced metric if its target value is kept."""
         if self._request.target or self.existing is None:
-            return self._request.target
+            return None
         metric = self.existing.spec.metrics[self._replaced[0]]
         assert isinstance(metric, NamedMetric)  # noqa: S101  # `find_replaced` selects no other metric.
-        return str(quantity.from_milli(get_effective_target(metric).amount or 1))
+        return metric
+
+    def _get_target(self) -> str:
+        old = self._get_kept_target_metric()
+        if old is None:
+            return self._request.target
+        return str(quantity.from_milli(get_effective_target(old).amount or 1))
+
+    def _warn_of_new_type(self, metric: DerivedMetric) -> Iterator[str]:
+        old = self._get_kept_target_metric()
+        if old is None:
+            return
+        old_type = "Value" if has_value_target(old) else "AverageValue"
+        if old_type != metric.target_type:
+            yield (
+                f"the target {self._get_target()} is kept, but its type changes from {old_type} to "
+                f"{metric.target_type}; if that is not the amount for one pod, pass --target"
+            )
 
     def _list_other_metrics(self) -> Sequence[Mapping[str, Any]]:
         """Return the resource metrics that take part in the trial. Other sources cannot be read from here."""
@@ -187,9 +208,12 @@ class Creator:
             kept = (item for index, item in enumerate(self.existing.spec.metrics) if index not in self._replaced)
             reserved = [item.metric.name for item in kept if isinstance(item, NamedMetric)]
             replaced = self._request.replaced
-            is_plain_annotation = replaced in get_queries(self.existing.metadata).by_metric and replaced.isidentifier()
-            if is_plain_annotation and replaced.islower() and not metric.value_reason:
+            is_annotated = replaced in get_queries(self.existing.metadata).by_metric
+            if is_annotated and replaced.isidentifier() and replaced.islower() and not metric.value_reason:
                 metric = replace(metric, name=replaced)
+            # A chart value of the old name would take effect at once, with the HPA's old target.
+            if metric.value_reason and replaced not in configured:
+                reserved.append(replaced)
         return manifests.choose_name(metric, self._get_name(), hpas, configured, reserved)
 
     def _get_name(self) -> str:
@@ -202,9 +226,14 @@ class Creator:
         metrics = metric.build_metrics(self._get_target())
         annotated = {} if metric.value_reason else metric.queries
         if self.existing is None or not self._replaced:
-            _check_minimum(request, metric)
+            if request.limits[0] == 0 and _needs_pods(metric):
+                raise UnresolvedError(_NEEDS_PODS, [("--min", "1")])
             metrics += map(dict, request.others)
             return manifests.build_manifest(self._get_name(), self._workload, request.limits, metrics, annotated)
+
+        has_other_metrics = len(self.existing.spec.metrics) > len(self._replaced)
+        if self.existing.spec.replicas_min == 0 and _needs_pods(metric) and not has_other_metrics:
+            raise UnresolvedError(f"{_NEEDS_PODS}; raise the HPA's minReplicas first")
 
         path = ("apis", "autoscaling", "v2", "namespaces", self._workload.namespace, "horizontalpodautoscalers")
         live = await self._cluster.get(*path, self.existing.name)
@@ -238,11 +267,8 @@ def _find_existing(
     return current[0] if current else None
 
 
-def _check_minimum(request: CreateRequest, metric: DerivedMetric) -> None:
-    needs_pods = metric.is_per_pod or any(plan.selection.owner_label for plan in metric.plans)
-    if request.limits[0] == 0 and needs_pods:
-        problem = "only the pods report this metric, so nothing could start the workload again from 0 replicas"
-        raise UnresolvedError(problem, [("--min", "1")])
+def _needs_pods(metric: DerivedMetric) -> bool:
+    return metric.is_per_pod or any(plan.selection.owner_label for plan in metric.plans)
 
 
 async def define_metric(resolver: Resolver, workload: WorkloadFacts, request: CreateRequest) -> DerivedMetric:
@@ -253,7 +279,10 @@ async def define_metric(resolver: Resolver, workload: WorkloadFacts, request: Cr
         return await define_query(resolver, workload, request.query, request.overrides)
     except NoSeriesError as error:
         absence = await explain_absence(resolver, error.selector)
-        raise UnresolvedError(str(absence), () if request.query else absence.choices) from error
+        problem = str(absence)
+        if error.selector.matchers:
+            problem += "; if the series exists only under load, as for some queues, cause some load first"
+        raise UnresolvedError(problem, () if request.query else absence.choices) from error
     except PromqlError as error:
         if request.query:
             raise UsageError(f"--query: {error}") from error

@@ -23,8 +23,8 @@ from controller.tools.resolver.model import (
     list_values,
     match_any,
 )
-from controller.tools.resolver.ownership import NAMESPACE_LABEL, get_scraped_namespace_label
-from controller.tools.resolver.rendering import PlanRenderer, count_guard_scrapes, get_offset_s, match_pods
+from controller.tools.resolver.ownership import INFO, NAMESPACE_LABEL, get_scraped_namespace_label
+from controller.tools.resolver.rendering import PlanRenderer, count_guard_scrapes, list_offsets_s, match_pods
 
 _NAME_MAX: Final = 200
 
@@ -77,10 +77,13 @@ class DerivedMetric(msgspec.Struct, frozen=True):
 
     def describe_access(self) -> str:
         """Say which namespaces the queries read, according to their own text."""
-        uses = [use for query in self.queries.values() for use in QueryShape(query).uses]
-        joined = [use.selector for use in uses if use.selector.name == "target_info"]
+        selectors = [use.selector for query in self.queries.values() for use in QueryShape(query).uses]
+        # Only a derived query is known to keep nothing but the series that its join selects.
+        if any(plan.selection.is_joined and not plan.selection.is_written for plan in self.plans):
+            selectors = [selector for selector in selectors if selector.name == INFO]
+
         namespaces: set[str] = set()
-        for selector in joined or [use.selector for use in uses]:
+        for selector in selectors:
             values = [item.value for item in selector.matchers if _pins_namespace(item)]
             if not values:
                 return f"the query is not limited to a namespace: it reads every series of {selector}"
@@ -197,7 +200,7 @@ def add_guard(metric: DerivedMetric, sources: Iterable[tuple[Plan, PlanRenderer,
         if condition:
             conditions.append(condition)
             span_s = (count_guard_scrapes(plan, range_s) - 1) * plan.interval_s
-            delay_s = max(delay_s, span_s + get_offset_s(plan))
+            delay_s = max(delay_s, span_s + max(list_offsets_s(plan)))
         if plan.targets is None or not condition:
             warnings.append(explain_missing_guard(plan, has_partial_guard=bool(condition)))
     guard = format_guard(conditions) if conditions else ""

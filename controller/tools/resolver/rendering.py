@@ -12,8 +12,8 @@ from typing import Final
 from controller.metrics.prometheus.history import build_pod_name_pattern
 from controller.metrics.prometheus.promql.literals import quote_string
 from controller.metrics.prometheus.promql.selectors import Matcher, format_label
-from controller.tools.query_shape import MetricSelector
-from controller.tools.resolver.model import Plan, WorkloadFacts, escape, group_by, list_values, matches
+from controller.tools.query_shape import SCRAPE_WAIT_MAX_S, MetricSelector
+from controller.tools.resolver.model import Plan, WorkloadFacts, escape, group_by, list_values, match_any, matches
 from controller.tools.resolver.ownership import INFO
 from controller.tools.resolver.samples import SCRAPES_PER_WINDOW, measure_jitter_s
 
@@ -37,6 +37,10 @@ _RANGE_MAX_S: Final = 3600
 def format_range(seconds: int) -> str:
     """Format a PromQL duration."""
     return f"{seconds}s" if seconds % 60 else f"{seconds // 60}m"
+
+
+def _format_offset(seconds: int) -> str:
+    return f" offset {format_range(seconds)}" if seconds else ""
 
 
 def rename_pod_label(query: str, label: str) -> str:
@@ -70,13 +74,23 @@ def get_margin_s(plan: Plan) -> int:
     return min(longest_s, max(1, plan.interval_s // 10, jitter_s))
 
 
-def get_offset_s(plan: Plan) -> int:
-    """Return the offset of a second range in which the scrapes behind a rate are counted, or 0 for a gauge.
+def get_wait_s(plan: Plan) -> int:
+    """Return the offset with which a rate waits for running scrapes, or 0 for a gauge.
+
+    A sample has the time at which its scrape began, but appears only at the end. Until then, the range has a gap that
+    is longer than its margin. Busy pods answer slowly, so the present scrape duration is no guide.
+    """
+    return min(plan.interval_s // 3, SCRAPE_WAIT_MAX_S) if plan.is_counter else 0
+
+
+def list_offsets_s(plan: Plan) -> tuple[int, ...]:
+    """Return the offsets of the ranges in which scrapes are counted. A rate needs two.
 
     Because of its margin, a range sometimes has room for one more scrape, which can hide a missed one. Two ranges
     that are half an interval apart never both have that room.
     """
-    return max(1, plan.interval_s // 2) if plan.is_counter else 0
+    wait_s = get_wait_s(plan)
+    return (wait_s, wait_s + max(1, plan.interval_s // 2)) if plan.is_counter else (wait_s,)
 
 
 def count_guard_scrapes(plan: Plan, range_s: float = 0) -> int:
@@ -100,6 +114,7 @@ class PlanRenderer:
         self._pinned = tuple(pinned)
         self._pod = format_label(plan.selection.pod_label) if plan.selection.pod_label else ""
         self._window = self._format_window(COMPLETE_SCRAPES)
+        self._wait = _format_offset(get_wait_s(plan))
 
     def render(self) -> str:
         """Return the metric's query. A long query has one clause per line."""
@@ -125,12 +140,12 @@ class PlanRenderer:
         if plan.targets is None:
             if not self._can_count_own_samples():
                 return ""
-            return f"min(max by (instance) (count_over_time({self._select_series()}{window}))) >= {scrapes}"
+            return f"min(max by (instance) (count_over_time({self._select_series()}{window}{self._wait}))) >= {scrapes}"
 
         up = self._select_target("up")
-        conditions = [f"min(min_over_time({up}{window})) == 1", f"min(count_over_time({up}{window})) >= {scrapes}"]
-        if offset_s := get_offset_s(plan):
-            conditions.append(f"min(count_over_time({up}{window} offset {format_range(offset_s)})) >= {scrapes}")
+        conditions = [f"min(min_over_time({up}{window})) == 1"]
+        offsets = map(_format_offset, list_offsets_s(plan))
+        conditions += (f"min(count_over_time({up}{window}{offset})) >= {scrapes}" for offset in offsets)
         for health in plan.targets.health:
             worst = "min" if health.healthy_value else "max"
             series = self._select_target(health.name)
@@ -165,16 +180,28 @@ class PlanRenderer:
         series = self._select_series()
         clauses = [self._sum_by_pod(values)]
         if plan.is_counter and not self._selection.is_joined:
-            for offset in ("", f" offset {format_range(get_offset_s(plan))}"):
-                scrapes = f"count_over_time({series}{self._window}{offset})"
+            for offset_s in list_offsets_s(plan):
+                scrapes = f"count_over_time({series}{self._window}{_format_offset(offset_s)})"
                 clauses.append(f"and max by ({self._pod}) ({scrapes}) >= {COMPLETE_SCRAPES}")
         if plan.is_absent_zero:
-            liveness = self._select_target(self._get_liveness_name())
-            # The range has a margin, so it can still hold enough scrapes just after the first failed one.
-            scrapes = f"{liveness} * sum_over_time({liveness}{self._format_window(_IDLE_SCRAPES)})"
-            clauses.append(f"or 0 * (min by ({self._pod}) ({scrapes}) >= {_IDLE_SCRAPES})")
+            clauses.append(f"or 0 * (min by ({self._pod}) ({self._count_idle_scrapes()}) >= {_IDLE_SCRAPES})")
             clauses.append(f"unless count by ({self._pod}) ({series})")
         return "\n".join(clauses)
+
+    def _count_idle_scrapes(self) -> str:
+        """Return the recent scrapes of each target that works now, and that would export the series under load.
+
+        The target of a sidecar must not vouch for an application that is not scraped. Workloads share the text of a
+        rate, so it names no job, but asks which jobs export the counter. An idle job may export no gauge at all.
+        """
+        plan = self._plan
+        jobs = [] if plan.is_counter else [match_any("job", list_values(self._selection.series, "job"))]
+        liveness = self._select_target(self._get_liveness_name(), *jobs)
+        # The range has a margin, so it can still hold enough scrapes just after the first failed one.
+        scrapes = f"{liveness} * sum_over_time({liveness}{self._format_window(_IDLE_SCRAPES)}{self._wait})"
+        if not plan.is_counter:
+            return scrapes
+        return f"{scrapes} and on (job) {self._select_target(self._selection.given.name)}"
 
     def _get_liveness_name(self) -> str:
         """Return the series that is 1 while an exporter is scraped and has its backend."""
@@ -188,7 +215,7 @@ class PlanRenderer:
         up = self._select_target("up")
         conditions = [f"min({up}) == 1"]
         if self._plan.is_counter:
-            conditions = [f"min(sum_over_time({up}{self._window})) >= {COMPLETE_SCRAPES}"]
+            conditions = [f"min(sum_over_time({up}{self._window}{self._wait})) >= {COMPLETE_SCRAPES}"]
         for health in targets.health:
             worst = "min" if health.healthy_value else "max"
             conditions.append(f"{worst}({self._select_target(health.name)}) == {health.healthy_value}")
@@ -199,11 +226,11 @@ class PlanRenderer:
         series = self._select_series()
         if not self._plan.is_counter:
             return self._join_pods(self._render_gauge(series))
-        values = f"rate({series}{self._format_window(SCRAPES_PER_WINDOW)})"
+        values = f"rate({series}{self._format_window(SCRAPES_PER_WINDOW)}{self._wait})"
         if self._selection.series[0].is_histogram:
             values = f"histogram_count({values})"
         if self._selection.is_joined:
-            samples = f"max by (job, instance) (count_over_time({series}{self._window}))"
+            samples = f"max by (job, instance) (count_over_time({series}{self._window}{self._wait}))"
             values = f"({values}\nand on (job, instance) {samples} >= {COMPLETE_SCRAPES})\n"
         return self._join_pods(values)
 
@@ -266,12 +293,12 @@ class PlanRenderer:
             selector = selector.add(Matcher(selection.pod_label, "!=", ""))
         return self._select(selector.name, selector.matchers)
 
-    def _select_target(self, name: str) -> str:
+    def _select_target(self, name: str, *matchers: Matcher) -> str:
         """Select a series that describes the scrape targets."""
         targets = self._plan.targets
         assert targets is not None  # noqa: S101  # Only a plan with targets has a condition on them.
         pinned = (item for item in self._pinned if any(matches(item, up.labels) for up in targets.up))
-        return self._select(name, (*targets.matchers, *pinned))
+        return self._select(name, (*targets.matchers, *pinned, *matchers))
 
     def _select(self, name: str, matchers: Iterable[Matcher]) -> str:
         return str(MetricSelector(name).add(*(item for item in matchers if item not in self._implied)))

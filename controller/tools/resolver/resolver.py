@@ -145,7 +145,7 @@ class Resolver:
         history = ChangeCounts() if is_known else await self._read_history(selection)
         kind = classify(given.name, declared, selection.series, history)
 
-        ups = await self._read_targets(ups, selection, forced)
+        ups = await self._read_targets(ups, selection)
         try:
             plan = combine(selection, kind, workload, ups)
         except SeveralPlansError as error:
@@ -196,22 +196,15 @@ class Resolver:
             counts.append(round(found[0].value) if found else 0)
         return ChangeCounts(*counts)
 
-    async def _read_targets(self, ups: list[Series], selection: Selection, forced: Sequence[Matcher]) -> list[Series]:
-        """Add the recent samples to the `up` series of some selected instances, and add their pods' other targets."""
+    async def _read_targets(self, ups: list[Series], selection: Selection) -> list[Series]:
+        """Add the recent samples to the `up` series of some selected instances."""
         if not ups:
             return ups
         # The range must reach the last samples, to tell an idle series from one with delayed timestamps.
         range_s = _SAMPLES_S if selection.age_s < _SAMPLES_S / 2 else HISTORY_S
         sampled = await self.fetch_optional(f"{MetricSelector('up', _match_sources(selection.series))}[{range_s}s]")
         with_samples = {frozenset(item.labels.items()): item for item in sampled}
-
-        others: list[Series] = []
-        if selection.pod_label in selection.target_labels:
-            pods = match_any(selection.pod_label, list_values(selection.series, selection.pod_label)[:_SOURCES_MAX])
-            scope = (item for item in selection.matchers if item.label == selection.namespace_label)
-            others = await self.fetch_optional(str(MetricSelector("up").add(pods, *scope, *forced)))
-        current = {frozenset(item.labels.items()): item for item in (*others, *ups)}
-        return [with_samples.get(labels, item) for labels, item in current.items()]
+        return [with_samples.get(frozenset(item.labels.items()), item) for item in ups]
 
     async def read_health(self, series: Sequence[Series]) -> dict[str, list[Series]]:
         """Return the series with which the exporters of some series report on their backends, by name."""

@@ -67,7 +67,7 @@ def add_targets(
             plan = replace(plan, interval_s=measure_longest_interval_s(own) or interval_s)
 
     if selection.pod_label and not selection.is_written:
-        targets = _find_pod_targets(selection, workload, own, ups)
+        targets = _find_pod_targets(selection, own)
     else:
         targets = _find_exporter(selection, workload, own, ups)
     if targets is None:
@@ -85,21 +85,13 @@ def _check_delay(selection: Selection, own: Sequence[Series]) -> None:
         )
 
 
-def _find_pod_targets(
-    selection: Selection, workload: WorkloadFacts, own: Sequence[Series], ups: Sequence[Series]
-) -> ScrapeTargets | None:
+def _find_pod_targets(selection: Selection, own: Sequence[Series]) -> ScrapeTargets | None:
     """Return the targets if the pods themselves are scraped. The matchers fit the other workloads of the namespace."""
     label = selection.pod_label
-    pods = {pod.name for pod in workload.pods}
     if selection.is_joined or label not in selection.target_labels or not all(up.get(label) for up in own):
         return None
     matchers = [item for item in selection.matchers if item.label in selection.target_labels]
     matchers.append(Matcher(label, "!=", ""))
-
-    # The target of a sidecar must not vouch for an application that is not scraped.
-    jobs = list_values(own, "job")
-    if any(up.get(label) in pods and up.get("job") not in jobs for up in ups):
-        matchers.append(match_any("job", jobs))
     return ScrapeTargets(tuple(matchers), tuple(own))
 
 
@@ -217,7 +209,17 @@ def _infer_zero(plan: Plan) -> bool:
                 "an absent series is not read as 0, because no `up` series shows that its exporter runs"
             )
         return False
-    return True
+    if plan.is_counter or was_absent or targets.health:
+        return True
+
+    # An exporter that lost its backend may omit every series, and this one has no series that would show that.
+    reports_empty = any(value == 0 for item in selection.series for _, value in item.samples)
+    if not reports_empty:
+        selection.warnings.append(
+            "this exporter does not report on its backend, so losing the backend would read as 0 too; "
+            "pass --absent-as-zero=false if it exports an empty queue as 0"
+        )
+    return not reports_empty
 
 
 def _has_own_gap(selection: Selection, up: Series) -> bool:

@@ -34,6 +34,7 @@ FAULT_S = 330
 """The duration of a fault. It outlasts both the lookback of Prometheus and the default stabilization window."""
 
 _ROLLOUT_STEP_S = 20
+_SIDECAR_JOB = "sidecars"
 _SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz"
 Key = frozenset[tuple[str, str]]
 
@@ -45,6 +46,7 @@ class Event:
     Attributes:
         outage_s: The time for which Prometheus is stopped.
         hides: The targets that leave discovery: `all`, `one` or none.
+        has_sidecars: Whether the pods get a second target at `START_S`, which stays in discovery.
         exporter: `rollout` replaces each pod of the exporter for good, and `replica` adds one for good.
         load_factor: The load, relative to the usual one.
         interval_s: The scrape interval from time 0 on.
@@ -53,6 +55,7 @@ class Event:
     outage_s: int = 0
     loses_data: bool = False
     hides: str = ""
+    has_sidecars: bool = False
     is_one_down: bool = False
     is_backend_down: bool = False
     exporter: str = ""
@@ -73,6 +76,7 @@ EVENTS = {
     "long outage": Event(outage_s=FAULT_S),
     "restart without data": Event(outage_s=30, loses_data=True),
     "all targets leave": Event(hides="all"),
+    "all targets leave but sidecars": Event(hides="all", has_sidecars=True),
     "one target leaves": Event(hides="one"),
     "one target down": Event(is_one_down=True),
     "one target down and more load": Event(is_one_down=True, load_factor=20),
@@ -182,6 +186,7 @@ class Simulation:
         event = self._event
         is_first = is_faulty and target == self._sources[0]
         is_hidden = (is_faulty and event.hides == "all") or (is_first and event.hides == "one")
+        is_hidden &= ("job", _SIDECAR_JOB) not in target
         is_down = is_first and event.is_one_down
         has_lost_backend = is_faulty and event.is_backend_down and bool(self._setup.health)
 
@@ -218,6 +223,9 @@ class Simulation:
                 pods = pods[1:]
             load = item.load / len(pods) if self._setup.is_shared_out else item.load
             yield from (item._replace(target=target, load=load) for target in pods)
+        for member in members if event.has_sidecars else ():
+            target = {"job": _SIDECAR_JOB, "instance": f"{member.address}:15090"}
+            yield Export(target | {"namespace": member.namespace, "pod": member.name}, {}, 1, "envoy_live")
         if event.has_neighbor and at_s >= 0:
             yield from self._list_neighbors()
 

@@ -70,6 +70,7 @@ DELAY_MAX_S = 135
 """The documented delay of a change at a scrape interval of 15 seconds."""
 
 _CACHE_LIFETIME_S = 5
+_SLOW_SCRAPE_S = 5
 _FIRST_SYNC_S = -30
 _WORLD = "world"
 """The label that separates the series of the events. Queries get it as they get `prometheus.queryMatchers`."""
@@ -119,12 +120,13 @@ class Bench:
             return metric, questions
         raise AssertionError(f"{setup.name}: too many questions")
 
-    async def store(self, setup: Setup, event: Event, world: str) -> Simulation:
+    async def store(self, setup: Setup, event: Event, world: str, until_s: float = END_S + STEP_S) -> Simulation:
         simulation = Simulation(setup, event)
         series = {}
         for key, samples in simulation.series.items():
             labels = move(key, setup) if event.moves_namespace else key
-            series[labels | {(_WORLD, world)}] = [(self.event_s + at_s, value) for at_s, value in samples]
+            stored = [(self.event_s + at_s, value) for at_s, value in samples if at_s <= until_s]
+            series[labels | {(_WORLD, world)}] = stored
         await remote_write.write(self.url, series, [NATIVE_HISTOGRAM])
         return simulation
 
@@ -324,6 +326,7 @@ async def test_no_event_moves_the_replicas_away_from_the_right_count(bench: Benc
             # No query can help this pair: the pods' samples are from different moments, with different pod counts.
             during = [sync for sync in syncs if 0 <= sync.at_s < DELAY_MAX_S]
             assert {sync.replicas for sync in during} <= {None, REPLICAS - 1, REPLICAS, REPLICAS + 1}
+            assert any("a rollout can be off by one replica" in text for text in metric.evidence)
             syncs = [sync for sync in syncs if sync not in during]
         found = find_faults(event, syncs, can_scale_up=simulation.source_count > 1)
         if limit := get_limit(setup, metric, event, simulation):
@@ -356,6 +359,20 @@ async def test_idle_pods_never_return_before_the_busy_pod(bench: Bench, event_na
         syncs = await bench.run(uneven, metric, event, world)
         assert {sync.replicas for sync in syncs if sync.at_s >= DELAY_MAX_S} == {None, REPLICAS}, busy
         assert syncs[-1].replicas == REPLICAS
+
+
+@pytest.mark.parametrize("name", ["operator-counter", "ingress-counter", "opentelemetry-counter", "queue-gauge"])
+async def test_slow_scrapes_change_no_value(bench: Bench, name: str) -> None:
+    """A sample has the time at which its scrape began, and is not visible until the scrape ends."""
+    metric = await get_metric(bench, name)
+    for at_s in (0, 5, 10):
+        world = f"slow/{name}/{at_s}"
+        await bench.store(SETUPS[name], Event(), world, until_s=at_s - _SLOW_SCRAPE_S)
+        forced = {_WORLD: world} | ({} if metric.value_reason else {"namespace": name})
+        values = (await bench.evaluate(metric.query, forced))[at_s]
+        own = [value for pod, value in values.items() if not pod.startswith("web-admin")]
+        assert sum(own) == pytest.approx(LOAD, rel=0.02)
+        assert not metric.guard or at_s in await bench.evaluate(metric.guard, forced)
 
 
 @pytest.mark.parametrize("name", SETUPS)

@@ -61,7 +61,9 @@ def test_only_a_correct_and_confirmed_hpa_is_created() -> None:
 
             replace = "create --dry-run -o yaml deploy checkout --replace-metric checkout_http_requests_per_second"
             forced = "--query 'sum(jobs{a=\"b\"})' --target-type Value --force"
-            spec = yaml.safe_load((await run(harness, f"{replace} {forced}")).output)["spec"]
+            result = await run(harness, f"{replace} {forced}")
+            assert "from AverageValue to Value" in " ".join(result.errors.split())
+            spec = yaml.safe_load(result.output)["spec"]
             assert (spec["maxReplicas"], spec["metrics"][0]["external"]["target"]) == (
                 10,
                 {"type": "Value", "value": "20"},

@@ -60,9 +60,9 @@ def exporters(*values: float | Callable[[int], float]) -> list[Series]:
             "counter",
             [own(rising), own(rising, B)],
             (
-                'max by (pod) (sum by (pod, job) (rate(work{pod!=""}[68s])))\n'
-                'and max by (pod) (count_over_time(work{pod!=""}[83s])) >= 5\n'
-                'and max by (pod) (count_over_time(work{pod!=""}[83s] offset 7s)) >= 5'
+                'max by (pod) (sum by (pod, job) (rate(work{pod!=""}[68s] offset 5s)))\n'
+                'and max by (pod) (count_over_time(work{pod!=""}[83s] offset 5s)) >= 5\n'
+                'and max by (pod) (count_over_time(work{pod!=""}[83s] offset 12s)) >= 5'
             ),
         ),
         ("work_total", "", [own(moving)], 'max by (pod) (sum by (pod, job) (work_total{pod!=""}))'),
@@ -122,6 +122,7 @@ def test_query_is_derived(name: str, declared: str, found: list[Series], query: 
         ("work", "gauge", [own(5, state="busy"), own(9, state="idle")], "the label state"),
         ("work", "gauge", [own(5, cluster="a"), own(9, cluster="b")], "several values of cluster"),
         ("depth", "gauge", [own(moving, queue="a"), own(moving, B, queue="a")], "one shared queue"),
+        ("outbox_pending", "gauge", [own(moving), own(moving, B)], "one shared queue"),
         ("lag", "gauge", [series(5, topic="web", group="a"), series(9, topic="web", group="b")], "the label group"),
     ],
 )
@@ -243,3 +244,19 @@ def test_prefix_that_matches_another_workload_is_no_choice(pattern: str, *, is_f
         bool(select_series(WORKLOAD, MetricSelector("work", (matcher,)), found, (), is_written=True).foreign)
         == is_foreign
     )
+
+
+@pytest.mark.parametrize("other", ['0 * count(target_info{namespace="shop"})', 'sum(work{namespace="shop"})'])
+def test_access_names_every_namespace_of_a_written_query(other: str) -> None:
+    metric = DerivedMetric("load", f'sum(secret{{namespace="bank"}}) + {other}', is_per_pod=False)
+    assert metric.describe_access() == "the query reads series of the namespaces bank, shop"
+
+
+@pytest.mark.parametrize(("value", "is_zero"), [(moving, True), (lambda step: step % 3, False)])
+def test_exporter_without_health_gets_a_zero_only_with_a_warning(
+    value: Callable[[int], float], *, is_zero: bool
+) -> None:
+    up = series(1, namespace="shop", job="q", instance="e0")
+    metric = resolve("depth", "gauge", exporters(value), [up])
+    assert ("\nor 0 *" in metric.query) is is_zero
+    assert any("--absent-as-zero=false" in text for text in metric.warnings) is is_zero
