@@ -139,6 +139,7 @@ class QueryProbe(msgspec.Struct, frozen=True, omit_defaults=True):
         duplicate: The label that separates two series with the same measurement, and a matcher that keeps one.
         age_s: The present age of the oldest sample, if the sync did not read the scrape times.
         error: The reason that the evidence is incomplete, or "".
+        target_fault: For the empty query of a guard, a description of the scrape targets that fail, or "".
     """
 
     series: str = ""
@@ -150,6 +151,7 @@ class QueryProbe(msgspec.Struct, frozen=True, omit_defaults=True):
     duplicate: tuple[str, str] | None = None
     error: str = ""
     age_s: float | None = None
+    target_fault: str = ""
 
 
 class QueryTrace(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):

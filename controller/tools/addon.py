@@ -86,7 +86,14 @@ class Introspection(Addon):
         self.routes = {
             EXPLAIN_PATH: build_explain_route(self._sync_log, availability, clock.now, client),
             TOP_PATH: build_top_route(
-                self._summaries, autoscalers, availability, clock, get_settings, options, get_duplicates
+                self._summaries,
+                autoscalers,
+                availability,
+                clock,
+                get_settings,
+                options,
+                get_duplicates,
+                sync_log=self._sync_log,
             ),
             SHADOW_PATH: shadow.build_shadow_route(self._comparator, foreign_writers, autoscalers),
             MODES_PATH: _build_constant_route(

@@ -38,7 +38,11 @@ _ARITHMETIC: Final[Mapping[str, Callable[[float, float], float]]] = {
     "*": operator.mul,
     "/": lambda left, right: left / right if right else left * math.inf,  # 0/0 is NaN, as in Prometheus
 }
-_COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {"==": operator.eq, ">=": operator.ge}
+_COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
+    "==": operator.eq,
+    "!=": operator.ne,
+    ">=": operator.ge,
+}
 _OVER_TIME: Final[Mapping[str, Callable[[list[float]], float]]] = {
     "count_over_time": len,
     "sum_over_time": sum,

@@ -1,14 +1,18 @@
 """Rules about what holds the replica count on purpose: a pause or a guard. The status is their evidence."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from controller.api.spec import Autoscaler
 from controller.api.status import Status
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
-from controller.tools.guards import describe_closed_guard
+from controller.tools.diagnosis.snapshot import DecidedSync
+from controller.tools.guards import describe_closed_guard, describe_failing_target
 from controller.tools.shell import kubectl, mention
 from controller.tools.status import describe_active_pause, list_failed_metrics
+
+REPAIR_TARGET: Final = "repair the exporter or its scrape configuration; the Targets page of Prometheus shows the error"
 
 
 def check_pause(hpa: Autoscaler, status: Status) -> Iterator[Finding]:
@@ -23,7 +27,13 @@ def suggest_resume(hpa: Autoscaler) -> str:
     return f"to end the pause, run {mention(kubectl('hpa', 'resume', hpa.key))}"
 
 
-def check_guards(hpa: Autoscaler, status: Status) -> Iterator[Finding]:
+def check_guards(hpa: Autoscaler, status: Status, sync: DecidedSync | None = None) -> Iterator[Finding]:
     """Report a guard that blocks scale-downs while all other metrics have a value."""
-    if text := describe_closed_guard(hpa.metrics, list_failed_metrics(hpa, status)):
+    text = describe_closed_guard(hpa.metrics, list_failed_metrics(hpa, status))
+    if not text:
+        return
+
+    if sync is not None and (named := describe_failing_target(sync.inputs.observation.readings)):
+        yield Finding(Code.DATA_INCOMPLETE, named, REPAIR_TARGET, "advice")
+    else:
         yield Finding(Code.DATA_INCOMPLETE, text, "check the metric's scrape targets in Prometheus", "advice")

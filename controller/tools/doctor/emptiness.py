@@ -15,6 +15,7 @@ from controller.tools.resolver.rendering import COMPLETE_SCRAPES, format_range
 from controller.tools.resolver.resolver import HISTORY_S, Resolver
 from controller.tools.resolver.samples import SCRAPES_PER_WINDOW, measure_longest_interval_s
 from controller.tools.resolver.written import USES_MAX
+from controller.tools.scrape_targets import Labels, describe_failing, find_target_fault
 from controller.util.timestamps import NANOSECONDS
 
 _DAY_S: Final = 86_400
@@ -37,11 +38,6 @@ class Cause(NamedTuple):
     is_idle: bool = False
     is_of_own_pods: bool = False
     may_derive: bool = False
-
-
-def describe_targets(ups: Iterable[Series]) -> str:
-    """Name scrape targets by their pod or instance, with their job."""
-    return format_names([f"{up.get('pod') or up.get('instance')} (job {up.get('job')})" for up in ups])
 
 
 class EmptinessExplainer:
@@ -91,14 +87,8 @@ class EmptinessExplainer:
 
     async def explain_guard(self, guard: QueryShape) -> Cause | None:
         """Explain a guard without a value, or return None if it will have one soon."""
-        for use in guard.uses:
-            current = await self._resolver.fetch_optional(str(use.selector))
-            if use.selector.name == "up" and not current:
-                return Cause(Code.PROMETHEUS_TARGET_DOWN, f"Prometheus has no scrape target for {use.selector}")
-            if use.functions[:1] == ("min_over_time",) and (failing := [item for item in current if not item.value]):
-                return Cause(Code.PROMETHEUS_TARGET_DOWN, _describe_failing(use.selector.name, failing))
-            if use.functions[:1] == ("max_over_time",) and (failing := [item for item in current if item.value]):
-                return Cause(Code.PROMETHEUS_TARGET_DOWN, _describe_failing(use.selector.name, failing))
+        if fault := await find_target_fault(guard, self._fetch_labels):
+            return Cause(Code.PROMETHEUS_TARGET_DOWN, fault)
         for use in guard.uses:
             if use.counts_scrapes and (interval_s := await self._measure_steady_interval_s(use)):
                 text = (
@@ -142,6 +132,9 @@ class EmptinessExplainer:
         started = [up for up in ups if up.samples[0][0] > first_s + margin_s]
         return ended if len(ended) > len(started) else []
 
+    async def _fetch_labels(self, query: str) -> list[Labels]:
+        return [item.labels for item in await self._resolver.fetch_optional(query)]
+
     async def _find_exporter_problem(self, past: Sequence[Series]) -> str:
         """Return why the exporter of vanished series does not work, or ""."""
         resolver = self._resolver
@@ -157,10 +150,10 @@ class EmptinessExplainer:
         if not ups:
             return f"Prometheus no longer has a target of the job {format_names(list_values(past, 'job'))}"
         if down := self.list_down(ups):
-            return _describe_failing("up", down)
+            return describe_failing(own, (up.labels for up in down))
         for name, series in (await resolver.read_health(ups)).items():
             if name.endswith("_up") and series and not any(item.value for item in series):
-                return _describe_failing(name, series)
+                return describe_failing(MetricSelector(name), (item.labels for item in series))
         return ""
 
     async def check_range(self, use: SelectorUse) -> Cause | None:
@@ -196,9 +189,3 @@ class EmptinessExplainer:
 
 def _is_serving(pod: Pod) -> bool:
     return not pod.deleted and pod.ready is not None and pod.ready.status == "True"
-
-
-def _describe_failing(name: str, series: Sequence[Series]) -> str:
-    if name == "up":
-        return f"Prometheus cannot scrape {describe_targets(series)}"
-    return f"{describe_targets(series)} cannot read its backend ({name} is {series[0].value:g})"

@@ -34,9 +34,10 @@ from controller.metrics.prometheus.rules import AdapterRules
 from controller.metrics.prometheus.scope import UNRESTRICTED
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, Severity
+from controller.tools.diagnosis.holds import REPAIR_TARGET
 from controller.tools.diagnosis.prometheus import DERIVE, report_ignored_selector, report_unguarded
 from controller.tools.diagnosis.snapshot import Review
-from controller.tools.doctor.emptiness import Cause, EmptinessExplainer, describe_targets
+from controller.tools.doctor.emptiness import Cause, EmptinessExplainer
 from controller.tools.formatting import format_names, format_replicas
 from controller.tools.guards import find_guards
 from controller.tools.introspection.probe import guess_series
@@ -51,11 +52,11 @@ from controller.tools.resolver.samples import SCRAPES_PER_WINDOW
 from controller.tools.resolver.scraping import HEALTH_NAMES
 from controller.tools.resolver.trial import TrialRunner
 from controller.tools.resolver.written import USES_MAX, QueryCheck, check_query
+from controller.tools.scrape_targets import describe_targets
 from controller.tools.shell import Command, kubectl
 from controller.tools.summary import get_values_milli
 
 _DERIVE_FOR_KEDA: Final = "derive a query for the trigger, and see its effect"
-_CHECK_TARGET: Final = "repair the exporter or its scrape configuration; the Targets page of Prometheus shows the error"
 _PLACE_LABEL: Final = re.compile(r"job|instance|service|container|endpoint|pod|app|kubernetes")
 """Labels that say where a series was scraped. `create` finds the right values itself."""
 
@@ -235,7 +236,7 @@ class _MetricReviewer:
         except UnresolvedError:
             return ""
         if not selection.owner_label:
-            exporter = describe_targets(selection.series[:1])
+            exporter = describe_targets([selection.series[0].labels]) or "an exporter"
             return (
                 f"returns no value for the pods: {selector.name} comes from {exporter}, so it needs an External metric"
             )
@@ -289,7 +290,7 @@ class _MetricReviewer:
         text = f"{subject}: {cause.text}"
         is_silent_gauge = cause.is_of_own_pods and not shape.main_uses[0].is_rate
         if cause.code is Code.PROMETHEUS_TARGET_DOWN:
-            self._add(cause.code, text, _CHECK_TARGET)
+            self._add(cause.code, text, REPAIR_TARGET)
         elif is_silent_gauge:
             remedy = "a silent pod may be saturated; add a second metric, such as CPU, or a fallback count"
             self._add(cause.code, text, remedy)
@@ -318,7 +319,7 @@ class _MetricReviewer:
             if plan.targets is None or not plan.targets.is_exclusive:
                 continue
             if down := self._explainer.list_down(plan.targets.up):
-                self._report_down(plan, describe_targets(down))
+                self._report_down(plan, describe_targets(up.labels for up in down))
             elif plan.selection.owner_label and not isinstance(self._metric, PodsMetric):
                 if pods := await self._explainer.list_unscraped(plan.targets.up):
                     text = f"the pod {format_names(pods)} is not scraped, so {self._name} may be too low"
@@ -326,16 +327,17 @@ class _MetricReviewer:
             elif not plan.selection.owner_label and not plan.replica_labels:
                 lost = await self._explainer.list_lost(MetricSelector("up", plan.targets.matchers))
                 if lost:
-                    text = f"{self._name} reads fewer targets than before: {describe_targets(lost)} left discovery"
+                    names = describe_targets(up.labels for up in lost)
+                    text = f"{self._name} reads fewer targets than before: {names} left discovery"
                     self._add(Code.PROMETHEUS_TARGET_DOWN, text, "if it still has load, restore its scrape", "advice")
 
     def _report_down(self, plan: Plan, targets: str) -> None:
         text = f"Prometheus cannot scrape {targets}"
         if isinstance(self._metric, PodsMetric):
-            self._add(Code.PROMETHEUS_TARGET_DOWN, f"{text}, so {self._name} lacks a pod", _CHECK_TARGET, "advice")
+            self._add(Code.PROMETHEUS_TARGET_DOWN, f"{text}, so {self._name} lacks a pod", REPAIR_TARGET, "advice")
         else:
             severity: Severity = "advice" if "instance" in plan.copy_labels else "problem"
-            self._add(Code.PROMETHEUS_TARGET_DOWN, f"{text}, so {self._name} may be too low", _CHECK_TARGET, severity)
+            self._add(Code.PROMETHEUS_TARGET_DOWN, f"{text}, so {self._name} may be too low", REPAIR_TARGET, severity)
 
     async def _check_target_type(self, check: QueryCheck, query: str) -> None:
         """Report an average that is divided again, or a total that is not."""

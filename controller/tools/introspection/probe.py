@@ -6,7 +6,7 @@ namespace contains nothing that the HPA's author chose, and only the label names
 
 import asyncio
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -40,6 +40,9 @@ from controller.metrics.prometheus.runner import read_times
 from controller.metrics.prometheus.scope import Scope, ScopedQuery
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.metrics.router import MetricsRouter
+from controller.tools.guards import find_guards
+from controller.tools.query_shape import QueryShape
+from controller.tools.scrape_targets import Labels, find_target_fault
 from controller.util.timestamps import NANOSECONDS
 
 PROBES_MAX: Final = 96
@@ -56,8 +59,6 @@ _SHORT_RANGE: Final = re.compile(r"\[(?:[12]?\d?\ds|[1-4]m)\]")
 _NAMESPACE_LABEL: Final = re.compile(r"namespace|(?:^|_)ns$", re.IGNORECASE)
 _COPY_LABELS: Final = ("job", "service", "prometheus", "prometheus_replica", "replica")
 """Labels that differ if one target is scraped twice, or by two Prometheus servers."""
-
-Labels = Mapping[str, str]
 
 
 class _Subject(msgspec.Struct):
@@ -130,6 +131,7 @@ class _Inspection:
     def __init__(self, prober: QueryProber, inputs: SyncInputs) -> None:
         self._prober = prober
         self._inputs = inputs
+        self._guards = [inputs.autoscaler.metrics[index] for index in find_guards(inputs.autoscaler.metrics)]
         self._remaining = PROBES_MAX
         self._deadline_s = asyncio.get_running_loop().time() + _TIMEOUT_S
 
@@ -156,7 +158,9 @@ class _Inspection:
                     probe = replace(probe, is_undiscovered=True)
                     return replace(trace, probe=await self._find_unmatched(subject, matchers, probe))
                 is_zero = isinstance(reading, ExternalReading) and not any(reading.values_milli)
-                if trace.series_count == 0 or (is_zero and "vector(" in trace.promql):
+                if trace.series_count == 0 and metric in self._guards:
+                    probe = replace(probe, target_fault=await self._find_target_fault(subject, trace.promql))
+                elif trace.series_count == 0 or (is_zero and "vector(" in trace.promql):
                     probe = await self._explain_empty(subject, _narrow_query(subject, trace), probe)
                 elif trace.series_count:
                     probe = await self._examine_series(subject, trace.promql, probe)
@@ -211,6 +215,12 @@ class _Inspection:
             if is_certain or await self._select(subject, [Matcher(NAME, "=", series)]):
                 return subject
         return None
+
+    async def _find_target_fault(self, subject: _Subject, promql: str) -> str:
+        async def fetch(query: str) -> list[Labels]:
+            return [subject.redact(labels) for labels in await self._query(subject, query)]
+
+        return await find_target_fault(QueryShape(promql), fetch)
 
     async def _explain_empty(self, subject: _Subject, promql: str, probe: QueryProbe) -> QueryProbe:
         for selector in parse_query(promql).selectors or ():

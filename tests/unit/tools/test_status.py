@@ -134,3 +134,9 @@ def test_closed_guard_is_not_shown_as_a_failure() -> None:
     assert "removed" not in " ".join(format_alternatives(explained))
     for state in (summarize(sync), read_facts(sync).state):
         assert (state.limited_by, state.error, state.cause) == ("guard", "", BLOCKED)
+
+
+def test_closed_guard_triggers_the_fallback() -> None:
+    hpa = b.annotate(b.hpa(BACKLOG, GUARD, replicas_max=20), fallback="{replicas: 9, after: 2m}")
+    readings = [[b.series(2000), guard] for guard in (CLOSED, CLOSED, OPEN, CLOSED, CLOSED, CLOSED)]
+    assert [sync.result.scaled_to for sync in run_syncs(hpa, 2, readings)] == [None] * 5 + [9]

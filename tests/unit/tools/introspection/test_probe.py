@@ -3,6 +3,7 @@
 import asyncio
 from typing import cast
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from controller.metrics.prometheus.mapper import ResourceName, ResourceNames
 from controller.metrics.prometheus.rules import parse_rules
 from controller.metrics.prometheus.scope import ScopedQuery, enforce_scope
 from controller.metrics.prometheus.server import PrometheusServer
+from controller.tools.guards import describe_failing_target
 from controller.tools.introspection.probe import PROBES_MAX, QueryProber
 from lab.prometheus.promql import Vector, evaluate
 from lab.prometheus.series import SeriesStore
@@ -90,6 +92,21 @@ def test_own_series_is_shown_for_the_first_unmatched_matcher() -> None:
     [found] = probe(Source([labels]), {"queue": "email"}, 1)
     assert found is not None
     assert (found.unmatched, found.labels) == (("selector", 'queue="email"'), labels)
+
+
+@pytest.mark.parametrize(
+    ("namespace", "target"), [(OWN, "broker-0 (job broker)"), ("secret", 'a target of up{job="broker"}')]
+)
+async def test_guard_names_only_a_target_of_its_own_namespace(namespace: str, target: str) -> None:
+    source = Source([])
+    source.store.append_scrape(0, [({"__name__": "up", "namespace": namespace, "job": "broker", "pod": "broker-0"}, 0)])
+    trace = QueryTrace('min(min_over_time(up{job="broker"}[1m])) == 1', series_count=0, value_path="prometheus.queries")
+    hpa = b.hpa(*(b.external_metric(average_milli=1, name=name) for name in ("depth", "depth_guard")))
+    observation = b.observation(b.scale(1), b.series(1), replace(b.series(), queries=(trace,)))
+
+    prober = QueryProber(cast("PrometheusServer", source), None)
+    inputs = await prober.inspect(SyncInputs(hpa, observation, b.history(), b.now()))
+    assert describe_failing_target(inputs.observation.readings).endswith(f"Prometheus cannot scrape {target}")
 
 
 def test_queries_for_one_hpa_are_bounded() -> None:
