@@ -15,11 +15,14 @@ from controller.api import conditions
 from controller.api.events import PostedEvent
 from controller.api.spec import (
     Autoscaler,
+    ExternalMetric,
     MetricSpec,
+    ObjectMetric,
     Tolerance,
     clamp_tolerance,
     get_effective_target,
     get_source_name,
+    has_value_target,
     metric_type,
     tolerances_for_hpa,
 )
@@ -30,7 +33,11 @@ from controller.tools.summary import LIMITS, NS_PER_MS, HpaState, Limit, MetricV
 
 _UNDECIDED_PREFIX: Final = "the HPA was unable to compute the replica count: "
 """Upstream's wrapper around the error of a metric."""
+_ROUNDING_MAX: Final = 0.000999
+"""Just under a milli-unit, the precision of a value in the status."""
 _TARGET_REASONS: Final = ("InvalidSelector", "AmbiguousSelector", "LimitExceeded")
+_LOWERING_REASONS: Final = ("TooManyReplicas", "ScaleUpLimit", conditions.SCALE_UP_STABILIZED.reason)
+_RAISING_REASONS: Final = ("TooFewReplicas", "ScaleDownLimit", conditions.SCALE_DOWN_STABILIZED.reason)
 _PASSIVE_EXTENSIONS: Final = ("pause", "predictive-inactive", "predictive-observe")
 """Active extensions that never set a count of their own."""
 
@@ -136,6 +143,12 @@ def count_needed(hpa: Autoscaler, status: Status, value: MetricValue) -> int:
     tolerance = tolerances_for_hpa(hpa)
     if 1 - tolerance.down <= value.ratio <= 1 + tolerance.up:
         return status.replicas_current
+
+    # The status rounds the average of a total up, and that excess could add a replica.
+    totals = (metric for metric in hpa.metrics if isinstance(metric, ObjectMetric | ExternalMetric))
+    is_rounded_up = any(metric_name(metric) == value.name and not has_value_target(metric) for metric in totals)
+    if is_rounded_up and value.value:
+        value = replace(value, value=value.value - _ROUNDING_MAX)
     return math.ceil(value.ratio * max(status.replicas_current, 1))
 
 
@@ -223,17 +236,31 @@ def _read_conditions(hpa: Autoscaler, status: Status, needed: int) -> Limit:
     able = status.condition(conditions.ABLE_TO_SCALE)
     stabilized = able.reason if able else ""
     limit = LIMITS.get(limited.reason, "")
+    # A rescale overwrites the reason that names a window.
+    if stabilized == "SucceededRescale" and not can_follow(limited.reason, needed, desired):
+        return "unknown"
+
     # A limit that only trims what a window keeps is not what separates the count from the recommendation.
-    if stabilized == conditions.SCALE_DOWN_STABILIZED.reason:
-        if not limit and desired <= hpa.replicas_min:
-            return "min"
-        if not limit or (limited.reason in ("TooManyReplicas", "ScaleUpLimit") and needed < desired):
-            return "window"
+    is_paused = "pause" in list_extensions(status) and desired == status.replicas_current < hpa.spec.replicas_max
+    has_enough = needed < desired or (needed == desired and is_paused)
+    if stabilized == conditions.SCALE_DOWN_STABILIZED.reason and (
+        not limit or (limited.reason in ("TooManyReplicas", "ScaleUpLimit") and has_enough)
+    ):
+        return "min" if desired <= hpa.replicas_min else "window"
     if stabilized == conditions.SCALE_UP_STABILIZED.reason and (
         not limit or (limited.reason in ("TooFewReplicas", "ScaleDownLimit") and needed > desired)
     ):
         return "window"
     return limit
+
+
+def can_follow(reason: str, needed: int, desired: int) -> bool:
+    """Return whether a condition's reason can account for the step from the `needed` to the `desired` count."""
+    if reason in _LOWERING_REASONS:
+        return needed >= desired
+    if reason in _RAISING_REASONS:
+        return needed <= desired
+    return needed == desired
 
 
 def _compare_with_bounds(hpa: Autoscaler, desired: int, needed: int) -> Limit:

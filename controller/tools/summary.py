@@ -54,8 +54,11 @@ PATH: Final = "/top"
 NS_PER_MS: Final = 1_000_000
 TREND_SYNCS: Final = 40
 
-Limit = Literal["", "max", "min", "rate", "window", "paused", "guard", "failed", "error", "extension"]
-"""The constraint on the replica count, or the reason no count was computed. Empty if unconstrained."""
+Limit = Literal["", "max", "min", "rate", "window", "paused", "guard", "failed", "error", "extension", "unknown"]
+"""The constraint on the replica count, or the reason no count was computed. Empty if unconstrained.
+
+Only a state that was read from a status can have the limit `unknown`.
+"""
 
 LIMITS: Final[dict[str, Limit]] = {
     "TooManyReplicas": "max",
@@ -362,6 +365,10 @@ def find_limit(hpa: Autoscaler, decision: Decision) -> Limit:
     is_paused = not decision.rescales and any(effect.name == "pause" for effect in decision.effects)
     if is_paused and needed is not None and is_held_by_pause(hpa.spec.extensions.pause, decision.replicas or 0, needed):
         return "paused"
+
+    # A pause that only trims what the scale-down window keeps does not separate the count from the recommendation.
+    if is_paused and needed is not None and needed <= (decision.replicas or 0) < (decision.builtin_desired or 0):
+        return "min" if decision.replicas == hpa.replicas_min else "window"
     return limited_by(decision, hpa.replicas_min)
 
 
@@ -385,6 +392,8 @@ def limited_by(decision: Decision, replicas_min: int = 0) -> Limit:
     if limit is not None and limit.reason in LIMITS:
         # A limit that only trims what the window keeps is not what separates the count from the recommendation.
         needed, kept = (stabilization.desired, stabilization.stabilized) if stabilization else (0, 0)
+        if needed < limit.limited <= replicas_min:
+            return "min"
         return "window" if min(needed, kept) < limit.limited < max(needed, kept) else LIMITS[limit.reason]
     if stabilization is not None and stabilization.stabilized != stabilization.desired:
         # After a restart, the window keeps the current count. At minReplicas, that is not what limits it.

@@ -12,7 +12,7 @@ from controller.tools.diagnosis.metrics_apis import suggest_fix
 from controller.tools.explain.headline import describe_paused_at_zero, join_headline, list_diagnosed_reasons
 from controller.tools.explain.response import Explanation, MetricExplanation, RequestCounts
 from controller.tools.formatting import format_replicas, metric_name
-from controller.tools.status import describe_active_pause
+from controller.tools.status import can_follow, describe_active_pause
 from controller.tools.summary import HpaState, MetricValue
 
 
@@ -45,6 +45,10 @@ def explain_status(
         agreeing: The explanation of an estimate that reached the decision of the status, or None.
     """
     needed = next((metric.replicas for metric in arithmetic if metric.binds), None)
+    if needed is not None and _contradicts_limit(facts, needed):
+        needed = None
+        arithmetic = ()
+
     return Explanation(
         summary=build_status_headline(facts, causes, needed),
         error=facts.state.cause if facts.state.error else "",
@@ -69,6 +73,17 @@ def build_status_headline(facts: Facts, causes: Sequence[Finding] = (), needed: 
         action = f"Scaled from {point.current} to {format_replicas(point.scaled_to)}"
     diagnosed = list_diagnosed_reasons(causes) if point.desired is None else []
     return join_headline(action, [*diagnosed, *_list_reasons(facts, needed)])
+
+
+def _contradicts_limit(facts: Facts, needed: int) -> bool:
+    """Return whether an estimate is on the wrong side of the limit that the status names, as it is without pods."""
+    if facts.state.limited_by not in ("max", "min", "rate", "window"):
+        return False
+    kind = conditions.ABLE_TO_SCALE if facts.state.limited_by == "window" else conditions.SCALING_LIMITED
+    condition = facts.status.condition(kind)
+    reason = condition.reason if condition else ""
+    reason = {"max": "TooManyReplicas", "min": "TooFewReplicas"}.get(facts.state.limited_by, reason)
+    return not can_follow(reason, needed, facts.status.replicas_desired)
 
 
 def _list_reasons(facts: Facts, needed: int | None) -> list[str]:

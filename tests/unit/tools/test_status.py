@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
@@ -16,7 +17,7 @@ from controller.api.spec import Autoscaler, Behavior
 from controller.api.status import Status
 from controller.tools.explain.report import explain_sync
 from controller.tools.explain.response import format_alternatives, list_steps
-from controller.tools.explain.status import Facts, build_status_headline
+from controller.tools.explain.status import Facts, build_status_headline, explain_status
 from controller.tools.status import summarize_status
 from controller.tools.summary import HpaState, summarize
 from tests.support import builders as b
@@ -95,8 +96,8 @@ def test_status_tells_what_the_sync_did(
         action = explain_sync(sync.inputs, sync.write, search=False).summary.partition(":")[0]
         assert build_status_headline(facts).partition(":")[0] == action
         # A rescale overwrites the condition that names a window.
-        if sync.write is None:
-            assert facts.state.limited_by == known.limited_by
+        if facts.state.limited_by != known.limited_by:
+            assert (facts.state.limited_by, sync.write) == ("unknown", Written())
 
 
 def test_window_keeps_the_count() -> None:
@@ -104,6 +105,15 @@ def test_window_keeps_the_count() -> None:
     assert build_status_headline(read_facts(sync), needed=2) == (
         "Kept 12 replicas: external backlog is 0.167 (target 1) and needs 2, but the scale-down window keeps 12."
     )
+
+
+@pytest.mark.parametrize(("needed", "clause"), [(0, ""), (9, " and needs 9")])
+def test_estimate_is_left_out_if_it_contradicts_the_limit(needed: int, clause: str) -> None:
+    [sync] = run_syncs(b.hpa(BACKLOG, replicas_max=6), 6, [[b.series(9000)]])
+    [metric] = explain_sync(sync.inputs, None).metrics
+    explained = explain_status(read_facts(sync), arithmetic=[replace(metric, replicas=needed)])
+    assert explained.summary == f"Kept 6 replicas: external backlog is 1.5 (target 1){clause}, but maxReplicas is 6."
+    assert explained.metrics[0].replicas == (needed or None)
 
 
 @pytest.mark.parametrize("demand", [6, 8, 50])

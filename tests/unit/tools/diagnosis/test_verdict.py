@@ -4,7 +4,9 @@ import json
 
 import pytest
 
-from controller.tools.diagnosis.snapshot import Snapshot, Workload, decode_selected_pod, get_target_key
+from controller.tools.diagnosis.codes import Code
+from controller.tools.diagnosis.finding import Finding
+from controller.tools.diagnosis.snapshot import Review, Snapshot, Workload, decode_selected_pod, get_target_key
 from controller.tools.diagnosis.verdict import judge
 from tests.fuzz import corpus
 from tests.support.builders import scale
@@ -21,3 +23,10 @@ def test_hpa_with_starting_pods_is_not_checked(ready: str, reason: str | None) -
 
     verdict = judge(Snapshot([hpa], workloads={get_target_key(hpa): workload}), hpa, ())
     assert verdict.unchecked.get("pods") == reason
+
+
+def test_skipped_review_is_reported_beside_a_problem() -> None:
+    hpa = make_hpa()
+    snapshot = Snapshot([hpa], reviews={hpa.key: Review(skipped="its trigger asks another server")})
+    verdict = judge(snapshot, hpa, [Finding(Code.METRIC_FAILING, "no value", "")])
+    assert (verdict.has_passed, verdict.unchecked) == (False, {"value": "its trigger asks another server"})
