@@ -1,4 +1,4 @@
-"""Make suggested commands act on the cluster that the user selected.
+"""Adapt suggested commands to the cluster that the user selected, and to the user's permissions.
 
 Without the user's flags, a pasted `kubectl patch` would change the cluster of the current context, which may be another
 one. A command that this process quotes gets the flags from `use_flags`. The controller does not know them, so
@@ -11,6 +11,7 @@ from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
+from controller.tools.diagnosis.remedies import ALL_PERMISSIONS, Permissions
 from controller.tools.shell import Command, format_commands, kubectl, mention, use_connection
 from controller.util.version import PROGRAM
 
@@ -45,6 +46,8 @@ FIXED_COMMANDS: Final = (
 
 _MENTIONS: Final = {" ".join(command.arguments): command for command in FIXED_COMMANDS}
 _SENTENCE_FIELDS: Final = ("", "remedy", "text", "summary", "notes", "problems", "not_written", "notWritten")
+_REMEDY_LISTS: Final = ("findings", "causes", "metrics")
+"""The fields whose items have a remedy. Elsewhere, `remedy` could be the name of a tenant's label."""
 
 
 def use_flags(args: argparse.Namespace) -> AbstractContextManager[None]:
@@ -60,33 +63,46 @@ def use_flags(args: argparse.Namespace) -> AbstractContextManager[None]:
     return use_connection(_drop_unset(cluster), _drop_unset(installation))
 
 
-def qualify_commands(value: T, args: argparse.Namespace) -> T:
+def qualify_commands(value: T, args: argparse.Namespace, permissions: Permissions = ALL_PERMISSIONS) -> T:
     """Quote the commands of a message, or of a structure that msgspec can encode, again with the user's flags.
 
-    These are the `commands` of each finding, and the `FIXED_COMMANDS` in sentences. Other text stays as it is.
+    These are the `commands` of each finding, and the `FIXED_COMMANDS` in sentences. A remedy that
+    the `permissions` rule out becomes a request. Other text stays as it is.
     """
     with use_flags(args):
-        return cast("T", _qualify(value, ""))
+        return cast("T", _qualify(value, "", permissions))
 
 
 def _drop_unset(flags: list[tuple[str, Any]]) -> list[tuple[str, str]]:
     return [(name, str(value)) for name, value in flags if value]
 
 
-def _qualify(item: Any, field: str) -> Any:
+def _reword_remedy(fields: dict[str, Any], permissions: Permissions) -> str:
+    """Return the remedy of a finding or a failed metric, in any of their forms, for a user with these permissions."""
+    remedy = fields["remedy"]
+    snippet = fields.get("snippet", "")
+    commands = msgspec.convert(fields.get("commands", ()) if isinstance(snippet, str) else snippet, list[Command])
+    commands += (command for words, command in _MENTIONS.items() if f"`{words}`" in remedy)
+    subjects = (fields.get("about", ""), *fields.get("hpas", ()))
+    return permissions.reword(remedy, fields.get("code", ""), subjects, commands)
+
+
+def _qualify(item: Any, field: str, permissions: Permissions) -> Any:
     match item:
         case str() if field in _SENTENCE_FIELDS and "`" in item:
             for words, command in _MENTIONS.items():
                 item = item.replace(f"`{words}`", mention(command))
             return item
         case list() | tuple():
-            return type(item)(_qualify(child, field) for child in item)
+            return type(item)(_qualify(child, field, permissions) for child in item)
         case dict():
-            fields = {name: _qualify(child, name) for name, child in item.items()}
+            if field in _REMEDY_LISTS and item.get("remedy"):
+                item = {**item, "remedy": _reword_remedy(item, permissions)}
+            fields = {name: _qualify(child, name, permissions) for name, child in item.items()}
             if item.get("snippet") and isinstance(commands := item.get("commands"), list | tuple) and commands:
                 fields["snippet"] = format_commands(*msgspec.convert(commands, list[Command]))
             return fields
         case msgspec.Struct():
-            return msgspec.structs.replace(item, **_qualify(msgspec.structs.asdict(item), field))
+            return msgspec.structs.replace(item, **_qualify(msgspec.structs.asdict(item), field, permissions))
         case _:
             return item

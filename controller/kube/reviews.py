@@ -91,6 +91,17 @@ class DelegatingAuthorizer:
         return decode_response(body, _Review, "the SubjectAccessReview").status.allowed
 
 
+async def review_own_access(client: RestClient, attributes: Mapping[str, str], timeout_s: float) -> bool:
+    """Check the client's own permission for the `resourceAttributes` of a review. Raises ApiError."""
+    review = _encode("authorization.k8s.io/v1", "SelfSubjectAccessReview", {"resourceAttributes": attributes})
+    body = await client.call(
+        lambda api: api.authorization_v1.create_self_subject_access_review(review),
+        RequestClass.REVIEW,
+        timeout_s=timeout_s,
+    )
+    return decode_response(body, _Review, "the SelfSubjectAccessReview").status.allowed
+
+
 def _encode_access_review(user: UserInfo, attributes: Mapping[str, Mapping[str, str]]) -> bytes:
     subject = {"user": user.username, "uid": user.uid, "groups": user.groups or [], "extra": user.extra or {}}
     return _encode("authorization.k8s.io/v1", "SubjectAccessReview", {**subject, **attributes})

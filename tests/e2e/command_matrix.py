@@ -82,8 +82,8 @@ async def check_matrix(directory: Path, *, is_builtin: bool, users: Sequence[str
                 flags = (f"--kubeconfig={plane.admin_kubeconfig}", f"--namespace={namespace}", *address)
             else:
                 flags = (f"--kubeconfig={await _create_user(plane, namespace, user)}",)
-            await asyncio.to_thread(_check_commands, cases, flags)
-            await _check_dashboard(cases, flags, directory / f"dashboard-{user}.log")
+            await asyncio.to_thread(_check_commands, cases, flags, user)
+            await _check_dashboard(cases, flags, user, directory / f"dashboard-{user}.log")
 
 
 async def _create_case(plane: ControlPlane, server: MetricsServer, namespace: str, name: str, case: Case) -> None:
@@ -133,7 +133,17 @@ async def _create_user(plane: ControlPlane, namespace: str, role: str) -> Path:
     return path
 
 
-def _check_commands(cases: Mapping[str, Case], flags: Sequence[str]) -> None:
+def _check_remedies(findings: Sequence[Mapping[str, Any]], user: str) -> None:
+    """Check that a fix is a request exactly if the user's role rules it out."""
+    for finding in findings:
+        if not finding["remedy"]:
+            continue
+        request = "ask someone who may edit namespace shop" if user == "view" else ""
+        assert finding["remedy"].startswith(request), finding
+        assert finding["remedy"].startswith("ask ") == bool(request), finding
+
+
+def _check_commands(cases: Mapping[str, Case], flags: Sequence[str], user: str) -> None:
     def run(*arguments: str) -> Any:
         result = run_cli(*arguments, *flags, "--output=json")
         errors = _OWN_ERRORS.findall(result.output + result.errors)
@@ -143,6 +153,7 @@ def _check_commands(cases: Mapping[str, Case], flags: Sequence[str]) -> None:
 
     rows = {row["name"]: row for row in run("top")["rows"]}
     findings = run("doctor")["findings"]
+    _check_remedies(findings, user)
     for name, case in cases.items():
         row = rows[name]
         assert (row["replicas"], row["limitedBy"]) == (REPLICAS, case.limit), row
@@ -153,11 +164,12 @@ def _check_commands(cases: Mapping[str, Case], flags: Sequence[str]) -> None:
         explained = run("explain", name)["syncs"][0]["explained"]
         assert explained["summary"].startswith(f"Kept {REPLICAS} replicas: "), explained
         assert case.reason in explained["summary"], explained
+        _check_remedies([*explained["causes"], *explained["metrics"]], user)
         assert bool(explained["error"]) == (case.load is None), explained
     assert len(findings) == sum(len(case.codes) for case in cases.values()), findings
 
 
-async def _check_dashboard(cases: Mapping[str, Case], flags: Sequence[str], log: Path) -> None:
+async def _check_dashboard(cases: Mapping[str, Case], flags: Sequence[str], user: str, log: Path) -> None:
     async with (
         run_dashboard(log, "dashboard", *flags) as url,
         aiohttp.ClientSession(url.partition("?")[0], raise_for_status=True) as session,
@@ -169,10 +181,14 @@ async def _check_dashboard(cases: Mapping[str, Case], flags: Sequence[str], log:
             assert not _OWN_ERRORS.findall(text), path
             return text
 
-        rows = json.loads(await get("/api/hpas"))["rows"]
+        overview = json.loads(await get("/api/hpas"))
+        _check_remedies(overview["findings"], user)
+        rows = overview["rows"]
         states = {row["key"].partition("/")[2]: (row["state"], tuple(row["findings"])) for row in rows}
         assert states == {name: (case.label, case.codes) for name, case in cases.items()}
         assert "autoscaling is paused" not in await get("/")
         for row in rows:
             assert cases[row["key"].partition("/")[2]].reason in await get(f"/hpa/{row['key']}")
+            detail = json.loads(await get(f"/api/hpas/{row['key']}"))
+            _check_remedies([*detail["findings"], *detail["explanation"]["causes"]], user)
     assert "FallbackReason" not in await asyncio.to_thread(log.read_text)

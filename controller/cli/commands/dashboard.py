@@ -13,10 +13,12 @@ from typing import TYPE_CHECKING, Final
 from controller.cli.connection_flags import add_builtin_flags, add_connection_flags, build_location
 from controller.cli.hints import qualify_commands
 from controller.cli.output import print_error, print_lines
+from controller.tools.diagnosis.remedies import list_namespaces
 from controller.tools.errors import EXIT_OK, UnreachableError, UsageError
 from controller.util.flags import int_between, namespace
 
 if TYPE_CHECKING:
+    from controller.tools.client.permissions import PermissionReader
     from controller.tools.dashboard.model import DataSource, Detail, DetailQuery, Overview, OverviewQuery
 
 USAGE: Final = "[-n NAMESPACE] [--port PORT] [FLAGS]"
@@ -69,8 +71,7 @@ async def _serve(args: argparse.Namespace) -> None:
 
     stop = asyncio.Event()
     async with AsyncExitStack() as stack:
-        source = await _connect(args, stack)
-        routes = build_dashboard_routes(_QualifiedSource(source, args))
+        routes = build_dashboard_routes(await _connect(args, stack))
         listener = HttpListener(f"127.0.0.1:{args.port}", protect_routes(routes), flag="--port")
         await listener.start()
         stack.push_async_callback(listener.stop)
@@ -90,10 +91,12 @@ async def _connect(args: argparse.Namespace, stack: AsyncExitStack) -> "DataSour
     from controller.tools.client.client import connect_cluster, connect_controller, describe_fallback
     from controller.tools.client.dashboard import RemoteSource
     from controller.tools.client.local import LocalClient
+    from controller.tools.client.permissions import PermissionReader
     from controller.tools.client.status_dashboard import StatusSource
 
     location = build_location(args)
     cluster = None if location.address else await stack.enter_async_context(connect_cluster(location))
+    permissions = PermissionReader(None if cluster is None else cluster[1])
     remote = RemoteSource(partial(connect_controller, location, cluster))
     try:
         await remote.check()
@@ -102,7 +105,7 @@ async def _connect(args: argparse.Namespace, stack: AsyncExitStack) -> "DataSour
             raise
         local = LocalClient(*cluster, describe_fallback(error, location), location.builtin_flags)
     else:
-        return remote
+        return _QualifiedSource(remote, args, permissions)
 
     source = StatusSource(local, args.namespace or "")
     await source.check(fallback_namespace=local.namespace or "default")
@@ -110,18 +113,22 @@ async def _connect(args: argparse.Namespace, stack: AsyncExitStack) -> "DataSour
     if source.namespace and not args.namespace:
         note += f"; showing namespace {source.namespace}, because you may not list all (select another with -n)"
     print_error(f"note: {note}", EXIT_OK)
-    return source
+    return _QualifiedSource(source, args, permissions)
 
 
 class _QualifiedSource:
-    """A `DataSource` whose suggested commands have the user's connection flags."""
+    """A `DataSource` whose fixes respect the user's connection flags and permissions."""
 
-    def __init__(self, source: "DataSource", args: argparse.Namespace) -> None:
+    def __init__(self, source: "DataSource", args: argparse.Namespace, permissions: "PermissionReader") -> None:
         self._source = source
+        self._permissions = permissions
         self._args = args
 
     async def get_overview(self, query: "OverviewQuery") -> "Overview":
-        return qualify_commands(await self._source.get_overview(query), self._args)
+        overview = await self._source.get_overview(query)
+        namespaces = list_namespaces(key for finding in overview.findings for key in finding.keys)
+        return qualify_commands(overview, self._args, await self._permissions.read(namespaces))
 
     async def get_detail(self, key: str, query: "DetailQuery") -> "Detail":
-        return qualify_commands(await self._source.get_detail(key, query), self._args)
+        detail = await self._source.get_detail(key, query)
+        return qualify_commands(detail, self._args, await self._permissions.read(list_namespaces([key])))

@@ -27,7 +27,7 @@ _METRICS_SHOWN: Final = 10
 
 
 class UncheckedLinks(msgspec.Struct, frozen=True):
-    """Links that could not be checked, for HPAs that have no problem."""
+    """Links that could not be checked. For an HPA with a problem, only a skipped review is listed."""
 
     links: tuple[Link, ...]
     reason: str
@@ -88,7 +88,7 @@ async def run(args: argparse.Namespace) -> int:
     except ConfigurationError as error:
         hint = "; doctor needs a kubeconfig even with --introspection-address"
         raise UsageError(f"{error}{hint if args.introspection_address else ''}") from error
-    report = qualify_commands(build_report(snapshot, name), args)
+    report = qualify_commands(build_report(snapshot, name), args, snapshot.permissions)
     if args.output != "text":
         print_object(report, args.output)
     else:

@@ -31,6 +31,7 @@ from controller.cli.output import (
     wrap_block,
 )
 from controller.tools.diagnosis.codes import Code
+from controller.tools.diagnosis.remedies import ALL_PERMISSIONS
 from controller.tools.errors import EXIT_OK, ResponseError, UsageError
 from controller.tools.explain.history import fold
 from controller.tools.explain.response import (
@@ -111,11 +112,13 @@ async def run(args: argparse.Namespace) -> int:
     detail = f"&detail={DETAIL_SUMMARY}" if args.output == "text" else ""
     shown: tuple[str, str] | None = None
     moment: Moment | None = None
+    permissions = ALL_PERMISSIONS
 
     async def fetch(controller: ControllerClient) -> tuple[bytes, ExplainResponse]:
-        nonlocal moment
+        nonlocal moment, permissions
         namespace, name = resolve_hpa(args, controller.namespace)
         path = f"/explain/{quote(namespace, safe='')}/{quote(name, safe='')}"
+        permissions = await controller.permissions.read([namespace])
 
         async def get(query: str) -> tuple[bytes, ExplainResponse]:
             return await get_json(controller, f"{path}?{query}{detail}", ExplainResponse)
@@ -143,11 +146,12 @@ async def run(args: argparse.Namespace) -> int:
         latest = response.syncs[-1].time if response.syncs else "", response.partial
         if latest != shown:
             if args.output != "text":
-                print_object(qualify_commands(msgspec.json.decode(body), args), args.output, stream=args.watch)
+                document = qualify_commands(msgspec.json.decode(body), args, permissions)
+                print_object(document, args.output, stream=args.watch)
             else:
                 if shown is not None:
                     sys.stdout.write("\n")
-                qualified = qualify_commands(_keep_rescales(response) if args.rescales else response, args)
+                qualified = qualify_commands(_keep_rescales(response) if args.rescales else response, args, permissions)
                 print_styled(
                     render_explanation(qualified, get_width(), moment, is_period=not args.at, verbose=args.verbose)
                 )

@@ -31,6 +31,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 async def run(args: argparse.Namespace) -> int:
     """Print each series with its current value per pod."""
+    from controller.tools.client.permissions import PermissionReader
     from controller.tools.resolver.candidates import choose_rows, describe_candidates, rank_series
     from controller.tools.resolver.trial import TrialRunner
     from controller.tools.resolver.workload import open_resolver
@@ -40,6 +41,7 @@ async def run(args: argparse.Namespace) -> int:
         open_workload(args) as (cluster, workload),
         open_resolver(cluster, server, print_note) as resolver,
     ):
+        permissions = await PermissionReader(cluster.client).read([workload.namespace])
         ranked = await rank_series(resolver, workload, args.match)
         runner = TrialRunner(resolver, cluster.client, workload)
         candidates = await describe_candidates(
@@ -70,7 +72,8 @@ async def run(args: argparse.Namespace) -> int:
     )
     hidden = len(ranked) - len(candidates)
     more = f"{hidden} more series" if hidden else "other series"
-    print_note(f"to scale on one, run {mention(create)}; --match finds {more}")
+    step = permissions.reword(f"to scale on one, run {mention(create)}")
+    print_note(f"{step}; --match finds {more}")
     return EXIT_OK
 
 

@@ -29,6 +29,7 @@ from controller.tools import shadow
 from controller.tools.client import port_forward
 from controller.tools.client.location import DIRECT_HINT, NoControllerError, find_leader_ports
 from controller.tools.client.options import ControllerLocation
+from controller.tools.client.permissions import PermissionReader
 from controller.tools.errors import UnreachableError, UsageError
 from controller.tools.shadow import Differences, ShadowResponse
 from controller.tools.summary import PATH as TOP_PATH
@@ -48,11 +49,13 @@ class ControllerClient:
     Attributes:
         name: The address or pod, for error messages.
         namespace: The kubeconfig's namespace, or "" if there is no kubeconfig.
+        permissions: Reads the user's permissions in the controller's cluster.
     """
 
     def __init__(self, name: str, http: aiohttp.ClientSession | None, connection: Connection | None, port: Any) -> None:
         self.name = name
         self.namespace = connection.config.namespace if connection is not None else ""
+        self.permissions = PermissionReader(None if connection is None else _build_client(connection))
         self._http = http
         self._connection = connection
         self._port = port
@@ -222,19 +225,17 @@ async def connect_cluster(
     config = replace(config, headers=location.impersonation or config.headers, timeout_s=location.request_timeout_s)
     connection = Connection(config, SystemClock())
     try:
-        yield (
-            connection,
-            RestClient(
-                connection,
-                leadership=leadership or ReadOnly(),
-                random=random.SystemRandom().random,
-                observer=lambda *_: None,
-            ),
-        )
+        yield connection, _build_client(connection, leadership)
     except ApiError as error:
         raise _wrap_api_error(config, error) from error
     finally:
         await connection.close()
+
+
+def _build_client(connection: Connection, leadership: Leadership | None = None) -> RestClient:
+    return RestClient(
+        connection, leadership=leadership or ReadOnly(), random=random.SystemRandom().random, observer=lambda *_: None
+    )
 
 
 class FallbackReason(msgspec.Struct, frozen=True):

@@ -40,6 +40,8 @@ class Trait(Flag):
     """It reports a check that could not be completed, and never the reason for a decision."""
     OWN_REDIRECT = auto()
     """Its fix does not belong in the object that generates the HPA or the target, or already names that object."""
+    NEEDS_ADMINISTRATOR = auto()
+    """Its fix is outside the HPA's namespace, or needs more than the `edit` role."""
 
 
 class Code(StrEnum):
@@ -81,8 +83,8 @@ class Code(StrEnum):
     SELECTOR_MATCHES_NOTHING = "selector-matches-nothing", Fix.DECISION, "target", Trait.QUOTES_TARGET
     PODS_PER_REPLICA = "pods-per-replica", Fix.DECISION, "target", Trait.INFLATES | Trait.QUOTES_TARGET
 
-    API_MISSING = "api-missing", Fix.DECISION, "metric", Trait.NAMED_BY_SUBJECT
-    API_UNAVAILABLE = "api-unavailable", Fix.DECISION, "metric"
+    API_MISSING = "api-missing", Fix.DECISION, "metric", Trait.NAMED_BY_SUBJECT | Trait.NEEDS_ADMINISTRATOR
+    API_UNAVAILABLE = "api-unavailable", Fix.DECISION, "metric", Trait.NEEDS_ADMINISTRATOR
     OBJECT_TARGET = "object-target", Fix.DECISION, "metric"
     RESOURCE_UNMEASURED = "resource-unmeasured", Fix.DECISION, "metric"
     SELECTOR_INVALID = "selector-invalid", Fix.DECISION, "metric"
@@ -101,14 +103,14 @@ class Code(StrEnum):
     PROMETHEUS_NO_RULE = "prometheus-no-rule", Fix.TESTED, "metric", Trait.NONE, "other-adapter"
     PROMETHEUS_NO_DATA = "prometheus-no-data", Fix.TESTED, "metric"
     PROMETHEUS_INVALID_QUERY = "prometheus-invalid-query", Fix.DECISION, "metric"
-    PROMETHEUS_UNAVAILABLE = "prometheus-unavailable", Fix.DECISION, "metric"
+    PROMETHEUS_UNAVAILABLE = "prometheus-unavailable", Fix.DECISION, "metric", Trait.NEEDS_ADMINISTRATOR
     PROMETHEUS_TARGET_DOWN = "prometheus-target-down", Fix.DECISION, "metric"
     PROMETHEUS_NAN = "prometheus-nan", Fix.DECISION, "metric"
     DATA_INCOMPLETE = "data-incomplete", Fix.DECISION, "metric"
     SCALING_INACTIVE = "scaling-inactive", Fix.DECISION, "metric"
     METRIC_FAILING = "metric-failing", Fix.DECISION, "metric"
 
-    METRICS_STALE = "metrics-stale", Fix.DECISION, "value"
+    METRICS_STALE = "metrics-stale", Fix.DECISION, "value", Trait.NEEDS_ADMINISTRATOR
     MEMORY_TINY = "memory-tiny", Fix.DECISION, "value", Trait.INFLATES
     CPU_HUGE = "cpu-huge", Fix.DECISION, "value"
     UTILIZATION_UNREACHABLE = "utilization-unreachable", Fix.DECISION, "value"
@@ -122,16 +124,16 @@ class Code(StrEnum):
     METRIC_ONLY_GROWING = "metric-only-growing", Fix.DECISION, "value"
     METRIC_CONSTANT = "metric-constant", Fix.DECISION, "value"
 
-    SHARD_NO_LEADER = "shard-no-leader", Fix.DECISION, "write"
-    FOREIGN_WRITER = "foreign-writer", Fix.DECISION, "write"
-    TWIN_WRITER = "twin-writer", Fix.DECISION, "write"
-    FROZEN = "frozen", Fix.DECISION, "write"
+    SHARD_NO_LEADER = "shard-no-leader", Fix.DECISION, "write", Trait.NEEDS_ADMINISTRATOR
+    FOREIGN_WRITER = "foreign-writer", Fix.DECISION, "write", Trait.NEEDS_ADMINISTRATOR
+    TWIN_WRITER = "twin-writer", Fix.DECISION, "write", Trait.NEEDS_ADMINISTRATOR
+    FROZEN = "frozen", Fix.DECISION, "write", Trait.NEEDS_ADMINISTRATOR
     PAUSED = "paused", Fix.DECISION, "write"
-    SHADOW = "shadow", Fix.DECISION, "write"
+    SHADOW = "shadow", Fix.DECISION, "write", Trait.NEEDS_ADMINISTRATOR
     REPLICAS_SET = "replicas-set", Fix.TESTED, "write", Trait.WITHOUT_SPEC | Trait.OWN_REDIRECT
-    NEVER_SYNCED = "never-synced", Fix.DECISION, "write"
-    NOT_SYNCED = "not-synced", Fix.DECISION, "write"
-    WRITE_REJECTED = "write-rejected", Fix.DECISION, "write"
+    NEVER_SYNCED = "never-synced", Fix.DECISION, "write", Trait.NEEDS_ADMINISTRATOR
+    NOT_SYNCED = "not-synced", Fix.DECISION, "write", Trait.NEEDS_ADMINISTRATOR
+    WRITE_REJECTED = "write-rejected", Fix.DECISION, "write", Trait.NEEDS_ADMINISTRATOR
     WRITE_REVERTED = "write-reverted", Fix.DECISION, "write", Trait.QUOTES_TARGET
 
     NO_PODS = "no-pods", Fix.DECISION, "pods", Trait.QUOTES_TARGET | Trait.EXPLAINS_NO_VALUE
@@ -147,7 +149,7 @@ class Code(StrEnum):
     FLAPPING = "flapping", Fix.DECISION, "response"
     PINNED_AT_MAX = "pinned-at-max", Fix.DECISION, "response", Trait.NONE, "far-from-target"
 
-    GATE_DIFFERS = "gate-differs", Fix.DECISION, "", Trait.NAMED_BY_SUBJECT
+    GATE_DIFFERS = "gate-differs", Fix.DECISION, "", Trait.NAMED_BY_SUBJECT | Trait.NEEDS_ADMINISTRATOR
     REPLICAS_FIXED = "replicas-fixed", Fix.DECISION
     ZERO_WITHOUT_SIGNAL = "zero-without-signal", Fix.DECISION
     TARGET_TYPE = "target-type", Fix.DECISION

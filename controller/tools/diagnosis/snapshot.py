@@ -23,6 +23,7 @@ from controller.api.status import Status
 from controller.tools.diagnosis.codes import Link
 from controller.tools.diagnosis.ecosystem import Origin
 from controller.tools.diagnosis.finding import Finding
+from controller.tools.diagnosis.remedies import ALL_PERMISSIONS, Permissions
 from controller.tools.diagnosis.reports import OtherAutoscaler, find_pod_fault, get_time_ns, has_crashed
 from controller.tools.shell import Command, kubectl
 from controller.tools.summary import Row, find_deciding_metric
@@ -271,6 +272,7 @@ class Snapshot(msgspec.Struct, frozen=True):
         gaps: The links that could not be checked for one HPA, with the reason, by key.
         unsynced: The evidence that no controller syncs an HPA, by key.
         readings: The custom and external metrics of each HPA's last sync, by key.
+        permissions: What the reader of the findings may change.
     """
 
     hpas: Sequence[HorizontalPodAutoscaler]
@@ -298,6 +300,7 @@ class Snapshot(msgspec.Struct, frozen=True):
     gaps: Mapping[str, Mapping[Link, str]] = {}
     unsynced: Mapping[str, str] = {}
     readings: Mapping[str, Sequence[MetricReading]] = {}
+    permissions: Permissions = ALL_PERMISSIONS
 
     def get_evidence(self, hpa: HorizontalPodAutoscaler) -> Evidence:
         """Return what the snapshot knows about one decodable HPA."""

@@ -23,6 +23,7 @@ from controller.tools.client.client import (
 from controller.tools.client.estimate import PERIOD_S, LocalHpa, describe_hpas
 from controller.tools.client.local import LocalClient, describe_unread
 from controller.tools.client.options import ControllerLocation
+from controller.tools.client.permissions import PermissionReader
 from controller.tools.client.prometheus import ClusterAccess
 from controller.tools.client.request import get_json
 from controller.tools.diagnosis.codes import Link
@@ -66,6 +67,8 @@ async def collect_snapshot(
     async with connect_cluster(location) as cluster:
         namespace = "" if all_namespaces else namespace or cluster[0].config.namespace
         snapshot = await _collect_with_liveness(location, cluster, namespace, name, on_wait)
+        permissions = await PermissionReader(cluster[1]).read(hpa.namespace for hpa in snapshot.hpas)
+        snapshot = replace(snapshot, permissions=permissions)
         return await add_reviews(snapshot, ClusterAccess(*cluster), location, server, name)
 
 

@@ -3,6 +3,7 @@
 import argparse
 import ast
 import re
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
@@ -14,8 +15,10 @@ from controller.cli.hints import FIXED_COMMANDS, qualify_commands, use_flags
 from controller.cli.main import COMMANDS, build_parser
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, ReportedFinding
+from controller.tools.diagnosis.remedies import ALL_PERMISSIONS, Permissions
 from controller.tools.shell import Command, format_commands, kubectl
 
+ASK_ADMINISTRATOR = "ask a cluster administrator: "
 ARGS = build_parser("doctor").parse_args(["--context=prod"])
 
 
@@ -32,6 +35,29 @@ def test_commands_of_the_controller_are_quoted_again(*, is_json: bool) -> None:
     qualified = msgspec.convert(qualify_commands(qualify_commands(value, ARGS), ARGS), ReportedFinding)
     assert qualified.remedy == "run `kubectl top pods --context=prod`"
     assert qualified.snippet == "kubectl get a --context=prod\nkubectl get '`kubectl top pods`' --context=prod"
+
+
+@pytest.mark.parametrize("form", [lambda item: item, ReportedFinding.from_finding], ids=["finding", "reported"])
+@pytest.mark.parametrize("is_json", [False, True])
+@pytest.mark.parametrize(
+    ("finding", "request_"),
+    [
+        (Finding(Code.PAUSED, "", "resume", about="own/web"), ""),
+        (Finding(Code.PAUSED, "", "resume", about="other/web"), "ask someone who may edit namespace other: "),
+        (Finding(Code.PAUSED, "", "", about="other/web"), ""),
+        (Finding(Code.FROZEN, "", "unfreeze", about="own/web"), ASK_ADMINISTRATOR),
+        (Finding(Code.METRIC_FAILING, "", "see `kubectl get apiservices`", about="own/web"), ASK_ADMINISTRATOR),
+        (Finding(Code.NO_PODS, "", "raise it", snippet=(kubectl("patch", "resourcequota/a"),)), ASK_ADMINISTRATOR),
+    ],
+)
+def test_fix_that_the_user_cannot_apply_is_a_request(
+    finding: Finding, request_: str, form: Callable[[Finding], object], *, is_json: bool
+) -> None:
+    report = {"findings": [msgspec.to_builtins(form(finding)) if is_json else form(finding)]}
+    developer = Permissions(is_administrator=False, read_only=frozenset({"other"}))
+    for permissions, expected in ((developer, request_), (ALL_PERMISSIONS, "")):
+        [reworded] = msgspec.to_builtins(qualify_commands(report, argparse.Namespace(), permissions))["findings"]
+        assert reworded["remedy"] == expected + finding.remedy
 
 
 def test_text_of_tenants_and_yaml_are_unchanged() -> None:
