@@ -16,8 +16,7 @@ from cachetools import TTLCache
 from controller.metrics.prometheus.mapper import NAMESPACES, LabelMapping, MappingError, ResourceNames
 from controller.metrics.prometheus.promql.selectors import NAME, Matcher, add_matchers, parse_series_selector
 from controller.metrics.prometheus.responses import PrometheusError
-from controller.metrics.prometheus.rules import NAME_LENGTH_MAX, AdapterRules, DiscoveryRule, GroupResource
-from controller.metrics.prometheus.scope import describe_rule
+from controller.metrics.prometheus.rules import NAME_LENGTH_MAX, AdapterRules, DiscoveryRule, GroupResource, name_rule
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.metrics.throttled_log import ThrottledLogger
 from controller.util.clock import Clock
@@ -146,7 +145,7 @@ class Catalog:
             try:
                 self._mappings[id(rule)] = LabelMapping(rule.mapping, names)
             except MappingError as error:
-                message = f"the rule at line {rule.line} cannot be used: {error}"
+                message = f"{name_rule(rule)} cannot be used: {error}"
                 raise PrometheusError(message, f"rule {rule.line}") from error
         return self._mappings[id(rule)]
 
@@ -163,12 +162,12 @@ class Catalog:
         other = self.rules.custom if is_external else self.rules.external
         named = {name: rule for rule in own if rule.series_name and (name := rule.metric_name(rule.series_name))}
         if metric in named:
-            yield f"the rule at line {named[metric].line} finds no series for it"
+            yield f"{name_rule(named[metric])} finds no series for it"
         if any(rule.series_name and rule.may_provide(metric) for rule in other):
             yield f"it exists only as {'a custom' if is_external else 'an External'} metric"
         for rule in reversed(own):
             if rule.may_select(metric) and (name := rule.metric_name(metric)) and name != metric:
-                yield f"the rule at line {rule.line} renames this series to {name}"
+                yield f"{name_rule(rule)} renames this series to {name}"
         if len(named) <= _SUGGESTION_CANDIDATES_MAX:
             for similar in difflib.get_close_matches(metric, named, n=1, cutoff=0.8):
                 yield f"did you mean {similar}?"
@@ -265,7 +264,7 @@ class Catalog:
                     if await self.server.has_series(add_matchers(rule.series_query, (*name, *matchers)), self.start_s):
                         found.append(MetricDefinition(series, rule, mapping))
             except PrometheusError as error:
-                source = describe_rule(rule.line, rule.location, is_from_helm=rule.is_from_helm)
+                source = name_rule(rule)
                 errors.append(PrometheusError(f"{source}: {error}", error.cause))
                 failed.add(rule.series_query)
         return found

@@ -24,7 +24,7 @@ from controller.metrics.prometheus.evaluation import PodLister
 from controller.metrics.prometheus.mapper import NAMESPACES, PODS, LabelMapping, ResourceMapper, ResourceNames
 from controller.metrics.prometheus.matchers import Matchers, QueryError, attribute_to_rule
 from controller.metrics.prometheus.responses import PrometheusError, Vector, VectorPoint
-from controller.metrics.prometheus.rules import GroupResource, UsageRule, UsageRules
+from controller.metrics.prometheus.rules import DiscoveryRule, GroupResource, UsageRule, UsageRules, name_rule
 from controller.metrics.prometheus.runner import (
     QueryRunner,
     Times,
@@ -33,7 +33,7 @@ from controller.metrics.prometheus.runner import (
     build_pods_reading,
     oldest,
 )
-from controller.metrics.prometheus.scope import Scope, ScopedQuery
+from controller.metrics.prometheus.scope import Scope, ScopedQuery, describe_rule
 from controller.metrics.throttled_log import READ_FAILED
 
 RunQuery = Callable[[ScopedQuery, Sequence[str]], Awaitable[tuple[Vector, Times]]]
@@ -94,7 +94,7 @@ class PrometheusMetricsClient:
         reading = build_external_reading(vector, times)
         if reading is None:
             problem = f"NaN or infinity for a series of {query.metric.name}"
-            raise _build_result_error(definition.rule.line, problem, "number")
+            raise _build_result_error(definition.rule, problem, "number")
         return reading
 
     async def _read_pods(self, query: PodsQuery, definition: MetricDefinition) -> MetricResult:
@@ -105,7 +105,7 @@ class PrometheusMetricsClient:
 
         points, times = await self._query_objects(definition, matchers, PODS, names, uses_times=query.uses_times)
         if points and all(point.value_milli is None for point in points.values()):
-            raise _build_result_error(definition.rule.line, "NaN or infinity for all pods", "number")
+            raise _build_result_error(definition.rule, "NaN or infinity for all pods", "number")
         return build_pods_reading(points, times)
 
     async def _read_object(
@@ -119,7 +119,7 @@ class PrometheusMetricsClient:
             message = f"{self._server.name} has no current value of {query.metric.name} for {resource} {name}"
             raise PrometheusError(message)
         if point.value_milli is None:
-            raise _build_result_error(definition.rule.line, f"NaN or infinity for {resource} {name}", "number")
+            raise _build_result_error(definition.rule, f"NaN or infinity for {resource} {name}", "number")
         return ObjectReading(point.value_milli, times.lookup(point.labels, point.at_ns))
 
     async def render_rule(self, query: NamedQuery, pod_pattern: str) -> ScopedQuery | None:
@@ -203,18 +203,18 @@ class PrometheusMetricsClient:
             PrometheusError: The query failed or is not aggregated by the object's label.
             QueryError: An object name is invalid.
         """
-        line = definition.rule.line
-        with attribute_to_rule(line):
+        rule = definition.rule
+        with attribute_to_rule(rule):
             label = definition.mapping.label_of(resource)
         matchers.add_objects(label, names)
         vector, times = await self._run_rule(definition, matchers, (label,), names, uses_times=uses_times)
         if vector.lacks_labels:
-            raise _build_result_error(line, f"a series without the label {label}; aggregate by {label}", "label")
+            raise _build_result_error(rule, f"a series without the label {label}; aggregate by {label}", "label")
         found = {name: points for name in names if (points := vector.by_labels.get((name,)))}
         for name, points in found.items():
             if len(points) > 1:
                 raise _build_result_error(
-                    line, f"multiple series for {resource} {name}; aggregate by {label}", "ambiguous"
+                    rule, f"multiple series for {resource} {name}; aggregate by {label}", "ambiguous"
                 )
         return {name: points[0] for name, points in found.items()}, times
 
@@ -229,7 +229,7 @@ class PrometheusMetricsClient:
     ) -> tuple[Vector, Times]:
         """Render and run a rule's query, like `_run_query`. Trace the matchers that the rule ignores."""
         rule = definition.rule
-        with attribute_to_rule(rule.line):
+        with attribute_to_rule(rule):
             query = matchers.render(rule.template, definition.series, labels)
         vector, times = await self._run_query(query, names, uses_times=uses_times)
         add_to_trace(query.text, ignored=matchers.find_ignored(rule.template, query.text))
@@ -241,10 +241,9 @@ class PrometheusMetricsClient:
         """Run a rule's query. Raise PrometheusError if it fails, or returns a scalar although it is grouped."""
         vector, times = await self._runner.run(query, names, uses_times=uses_times)
         if vector.kind == "scalar" and query.labels:
-            line = query.scope.rule_line
-            raise PrometheusError(
-                f"the rule at line {line}: the query returned a scalar, expected a vector", f"type {line}"
-            )
+            scope = query.scope
+            rule = describe_rule(scope.rule_line or 0, scope.rule_location, is_from_helm=scope.is_from_helm)
+            raise PrometheusError(f"{rule}: the query returned a scalar, expected a vector", f"type {scope.rule_line}")
         return vector, times
 
 
@@ -266,7 +265,7 @@ def render_history_query(
         PrometheusError, QueryError, SelectorError: The rule or the metric's selector is unusable.
     """
     matchers = _build_matchers(definition, query)
-    with attribute_to_rule(definition.rule.line):
+    with attribute_to_rule(definition.rule):
         labels = () if resource is None else (definition.mapping.label_of(resource),)
         for label in labels:
             if isinstance(query, PodsQuery):
@@ -283,14 +282,14 @@ def _build_matchers(definition: MetricDefinition, query: NamedQuery) -> Matchers
     if isinstance(query, ExternalQuery) and (problem := rule.check_external()):
         raise QueryError(problem)
     if rule.mapping.namespaced or not isinstance(query, ExternalQuery):
-        with attribute_to_rule(rule.line):
+        with attribute_to_rule(rule):
             label = definition.mapping.label_of(NAMESPACES)
     scope = Scope(query.namespace, label, rule.line, rule_location=rule.location, is_from_helm=rule.is_from_helm)
     return Matchers(scope, query.metric.parse_selector())
 
 
-def _build_result_error(line: int, problem: str, cause: str) -> PrometheusError:
-    return PrometheusError(f"the rule at line {line} returned {problem}", f"{cause} {line}")
+def _build_result_error(rule: DiscoveryRule | UsageRule, problem: str, cause: str) -> PrometheusError:
+    return PrometheusError(f"{name_rule(rule)} returned {problem}", f"{cause} {rule.line}")
 
 
 async def read_usage(
@@ -311,7 +310,7 @@ async def read_usage(
     )
     for rule, found, other in ((rules.cpu, cpu, memory), (rules.memory, memory, cpu)):
         if other and not found:
-            raise _build_result_error(rule.line, "no data for any pod; usage needs both cpu and memory", "empty")
+            raise _build_result_error(rule, "no data for any pod; usage needs both cpu and memory", "empty")
 
     measured = [pod for pod in sorted(pods) if pod in cpu and pod in memory]
     times = {pod: oldest([at_ns for _, at_ns in (*cpu[pod].values(), *memory[pod].values())]) for pod in measured}
@@ -325,7 +324,7 @@ async def _query_points(
     rule: UsageRule, names: ResourceNames, namespace: str, pods: Sequence[str], run_query: RunQuery
 ) -> dict[str, dict[str, _TimedPoint]]:
     """Return the points and scrape times by pod and container."""
-    with attribute_to_rule(rule.line):
+    with attribute_to_rule(rule):
         mapping = LabelMapping(rule.mapping, names)
         scope = Scope(
             namespace,
@@ -338,7 +337,7 @@ async def _query_points(
         label = mapping.label_of(PODS)
     matchers.add_objects(label, pods)
     labels = (label, rule.container_label)
-    with attribute_to_rule(rule.line):
+    with attribute_to_rule(rule):
         query = matchers.render(rule.template, "", labels)
     vector, times = await run_query(query, pods)
 
@@ -347,10 +346,10 @@ async def _query_points(
         containers = found.setdefault(point.labels.get(label, ""), {})
         container = point.labels.get(rule.container_label, "")
         if container in containers:
-            raise _build_result_error(rule.line, "multiple series for one container; add an aggregation", "ambiguous")
+            raise _build_result_error(rule, "multiple series for one container; add an aggregation", "ambiguous")
         containers[container] = point, times.lookup(point.labels, point.at_ns)
     if found.keys() == {""}:
-        raise _build_result_error(rule.line, f"a series without the label {label}; aggregate by {label}", "unlabelled")
+        raise _build_result_error(rule, f"a series without the label {label}; aggregate by {label}", "unlabelled")
     return found
 
 

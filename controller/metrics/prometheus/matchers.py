@@ -12,6 +12,7 @@ from controller.metrics.prometheus.mapper import MappingError
 from controller.metrics.prometheus.promql.literals import PromqlError, quote_string
 from controller.metrics.prometheus.promql.selectors import Matcher, format_label, format_matchers
 from controller.metrics.prometheus.responses import PrometheusError
+from controller.metrics.prometheus.rules import DiscoveryRule, UsageRule, name_rule
 from controller.metrics.prometheus.scope import Scope, ScopedQuery, find_unconfined
 from controller.metrics.prometheus.templates import Template, TemplateError
 
@@ -28,12 +29,12 @@ class QueryError(PrometheusError):
 
 
 @contextmanager
-def attribute_to_rule(line: int) -> Iterator[None]:
-    """Convert a failure to build a query to a PrometheusError that names the rule's line."""
+def attribute_to_rule(rule: DiscoveryRule | UsageRule) -> Iterator[None]:
+    """Convert a failure to build a query to a PrometheusError that names the rule."""
     try:
         yield
     except (MappingError, QueryError) as error:
-        raise PrometheusError(f"the rule at line {line}: {error}") from error
+        raise PrometheusError(f"{name_rule(rule)}: {error}") from error
 
 
 class Matchers:

@@ -14,6 +14,7 @@ import yaml
 from controller.kube.errors import ConfigurationError
 from controller.metrics.prometheus.go_regex import GoRegex, get_literal_parts
 from controller.metrics.prometheus.promql.selectors import NAME, Matcher, parse_series_selector
+from controller.metrics.prometheus.scope import describe_rule
 from controller.metrics.prometheus.templates import Template, TemplateError
 from controller.util.files import describe_error
 
@@ -106,7 +107,7 @@ class DiscoveryRule(msgspec.Struct, frozen=True):
     def check_external(self) -> str:
         """Return why External queries fail, or "". As in prometheus-adapter, the file's other rules still work."""
         if self.mapping.namespaced and (problem := self.mapping.check_label("namespace")):
-            return f"the rule at line {self.line}: {problem}, or set resources.namespaced: false"
+            return f"{name_rule(self)}: {problem}, or set resources.namespaced: false"
         return ""
 
     def may_provide(self, metric: str) -> bool:
@@ -164,6 +165,11 @@ class UsageRule(msgspec.Struct, frozen=True):
     line: int
     location: str
     is_from_helm: bool
+
+
+def name_rule(rule: DiscoveryRule | UsageRule) -> str:
+    """Name a rule for an HPA's author."""
+    return describe_rule(rule.line, rule.location, is_from_helm=rule.is_from_helm)
 
 
 class UsageRules(msgspec.Struct, frozen=True):
