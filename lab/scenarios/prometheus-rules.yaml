@@ -3,7 +3,7 @@ rules:
 - seriesQuery: 'http_requests_total{namespace!="",pod!=""}'
   resources: {overrides: {namespace: {resource: namespace}, pod: {resource: pod}}}
   name: {matches: "^(.*)_total$", as: "${1}_per_second"}
-  metricsQuery: sum(rate(<<.Series>>{<<.LabelMatchers>>}[9s])) by (<<.GroupBy>>)
+  metricsQuery: sum(rate(<<.Series>>{<<.LabelMatchers>>}[12s])) by (<<.GroupBy>>)
 resourceRules:
   cpu:
     containerQuery: sum(rate(container_cpu_usage_seconds_total{<<.LabelMatchers>>,container!=""}[9s])) by (<<.GroupBy>>)

@@ -62,7 +62,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `doctor`."""
     add_hpa_arguments(parser, nargs="?", help="check only this HPA, such as web, shop/web or deployment/web")
     parser.add_argument("-A", "--all-namespaces", action="store_true", help="check all namespaces")
-    parser.add_argument("-v", "--verbose", action="store_true", help="also show repeated findings and the assumptions")
+    parser.add_argument("-v", "--verbose", action="store_true", help="also show repeats, queries and assumptions")
     add_output_flag(parser)
     add_prometheus_flags(parser)
     add_connection_flags(parser)
@@ -168,7 +168,7 @@ def _format_metrics(report: DoctorReport, *, verbose: bool) -> list[str]:
     lines = []
     for metric in report.metrics if verbose else report.metrics[:_METRICS_SHOWN]:
         lines.append(f"{metric.hpa}: {metric.metric} is {metric.current} (target {metric.target})")
-        lines += (f"    {format_promql(query)}" for query in metric.queries)
+        lines += (f"    {format_promql(query)}" for query in metric.queries if verbose)
     if not verbose and len(report.metrics) > _METRICS_SHOWN:
         lines.append(f"… and {len(report.metrics) - _METRICS_SHOWN} more metrics; -v shows all")
     if verbose:
