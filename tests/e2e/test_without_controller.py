@@ -93,7 +93,7 @@ async def test_commands_match_builtin_controller_and_only_read(tmp_path: Path) -
         findings = (await run("doctor", status=1))["findings"]
         assert [(item["about"], item["code"]) for item in findings] == [(f"{namespace}/web", "foreign-pods")]
 
-        assert {entry["verb"] for entry in plane.audit_entries() if entry["user"].get("username") == USER} == {
-            "get",
-            "list",
-        }
+        # Asking for one's own permissions is a `create` that stores nothing.
+        entries = [entry for entry in plane.audit_entries() if entry["user"].get("username") == USER]
+        others = [entry for entry in entries if entry["verb"] not in ("get", "list")]
+        assert {entry["objectRef"]["resource"] for entry in others} == {"selfsubjectaccessreviews"}
