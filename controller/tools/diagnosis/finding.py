@@ -142,11 +142,16 @@ def format_target(target: Reference) -> str:
     return f"{target.kind} {target.name}"
 
 
+def format_resource_type(target: Reference) -> str:
+    """Format the type of a scale target for kubectl, such as `deployment` or `rollout.argoproj.io`."""
+    group = target.api_version.rpartition("/")[0]
+    return target.kind.lower() + ("" if group in ("", "apps") else f".{group}")
+
+
 def build_target_snippet(hpa: Autoscaler, verb: str, *flags: str) -> Snippet:
     """Build a kubectl command for an HPA's target, or nothing if kubectl would not read the target as one object."""
     target = hpa.spec.target
-    group = target.api_version.rpartition("/")[0]
-    kind = target.kind.lower() + ("" if group in ("", "apps") else f".{group}")
+    kind = format_resource_type(target)
     # A tenant chooses the kind, which could be a flag such as --server=HOST, or a list of kinds.
     if not _RESOURCE_TYPE.fullmatch(kind):
         return ""

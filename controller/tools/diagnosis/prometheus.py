@@ -1,6 +1,7 @@
 """Rules about the queries of an HPA and about missing or wrong values from Prometheus."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -11,7 +12,7 @@ from controller.algorithm.result import Proposal
 from controller.api.annotations import ANNOTATION, read_queries
 from controller.api.observed import UNMAPPED, PodsReading, QueryProbe, QueryTrace, ReadFailure, Reading, Sample, Scale
 from controller.api.selectors import LabelSelector
-from controller.api.spec import Autoscaler, ExternalMetric, MetricSpec, ObjectMetric, PodsMetric
+from controller.api.spec import Autoscaler, ExternalMetric, MetricSpec, ObjectMetric, PodsMetric, has_value_target
 from controller.metrics.prometheus.promql.literals import PromqlError, quote_string
 from controller.metrics.prometheus.promql.queries import restrict_to_namespace
 from controller.tools.diagnosis.codes import Code
@@ -93,7 +94,7 @@ def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
         # With a fallback source, the metric may never have been meant to come from Prometheus.
         is_only_source = reading.origin == "prometheus" or any(text in reading.message for text in NOT_INSTALLED)
         yield Finding(
-            Code.PROMETHEUS_NO_RULE,
+            Code.PROMETHEUS_UNAVAILABLE if is_unavailable else Code.PROMETHEUS_NO_RULE,
             reading.lookup_error,
             remedy,
             "problem" if is_only_source else "advice",
@@ -125,6 +126,25 @@ def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
                 text = f"{query} returns its fallback value{_describe_empty(metric, probe)}"
                 text += "; this is expected while the workload is idle"
                 yield Finding(Code.PROMETHEUS_DOUBTFUL, text, "", "advice", needs_review=True)
+            elif not trace.ignored.get("selector") and is_averaged_twice(inputs, index):
+                text = f"{query} returns an average or a ratio, which its AverageValue target divides by the replicas"
+                text += " again; this is right only if it averages copies of one total"
+                yield Finding(Code.PROMETHEUS_DOUBTFUL, text, "", "advice", needs_review=True)
+
+
+def is_averaged_twice(inputs: SyncInputs, index: int) -> bool:
+    """Return whether the HPA takes a metric for a total, although the text of its query suggests otherwise."""
+    metrics = inputs.autoscaler.metrics
+    metric = metrics[index]
+    if not isinstance(metric, ObjectMetric | ExternalMetric) or has_value_target(metric):
+        return False
+    if metric.metric.name in find_guards(metrics).values():  # `create` has examined the series.
+        return False
+
+    with suppress(PromqlError):  # A rule may use an extension of PromQL.
+        traces = inputs.observation.readings[index].queries
+        return any(QueryShape(trace.promql).kind in ("average", "ratio") for trace in traces)
+    return False
 
 
 def report_ignored_selector(query: str, matchers: str, remedy: str = "") -> Finding:
@@ -281,6 +301,7 @@ def _complete(finding: Finding, review: Review) -> Finding:
     is_open = finding.needs_review or (finding.code in _NO_VALUE and not finding.snippet)
     finding = replace(finding, needs_review=False)
     has_printed_command = any(item.snippet for item in review.findings)
-    if is_open and len(review.commands) == 1 and not has_printed_command:
-        return replace(finding, remedy=DERIVE, snippet=tuple(review.commands))
+    command = review.commands[0] if len(review.commands) == 1 else None
+    if is_open and command is not None and not has_printed_command:
+        return replace(finding, remedy=DERIVE, snippet=(command,))
     return finding

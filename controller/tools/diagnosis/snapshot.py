@@ -236,13 +236,13 @@ class Review(msgspec.Struct):
     """The resolver's results for the Prometheus metrics of an HPA.
 
     Attributes:
-        commands: For each metric that can be derived again, the command that does so.
+        commands: For each metric that lacks a value or a pod, the command that derives it again, or None.
         queries: What each metric reads.
         skipped: The reason that the metrics were not reviewed, or "".
     """
 
     findings: list[Finding] = []
-    commands: list[Command] = []
+    commands: list[Command | None] = []
     queries: list[str] = []
     skipped: str = ""
 

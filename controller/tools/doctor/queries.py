@@ -33,7 +33,7 @@ from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.rules import AdapterRules
 from controller.metrics.prometheus.scope import UNRESTRICTED
 from controller.tools.diagnosis.codes import Code
-from controller.tools.diagnosis.finding import Finding, Severity
+from controller.tools.diagnosis.finding import Finding, Severity, format_resource_type
 from controller.tools.diagnosis.holds import REPAIR_TARGET
 from controller.tools.diagnosis.prometheus import DERIVE, report_ignored_selector, report_unguarded
 from controller.tools.diagnosis.snapshot import Review
@@ -101,7 +101,7 @@ async def review_hpa(
                     readings[index], result.replicas if isinstance(result, Proposal) else None
                 )
             elif isinstance(readings[index], ReadFailure) and not _has_status(hpa, metric):
-                await reviewer.review_unknown()
+                review.commands.append(await reviewer.derive_unknown())
         except (PromqlError, QueryError, SelectorError) as error:  # The query may use an extension of PromQL.
             review.skipped = f"the query for {name} was not examined: {error}"
     return review
@@ -138,6 +138,7 @@ class _MetricReviewer:
         self._guard = guard
         self._is_trigger = False
         self._ignored: list[Matcher] = []
+        self._commands: dict[QueryShape, Command | None] = {}
 
     async def review_trigger(self, query: str) -> None:
         """Review the query of a KEDA trigger."""
@@ -181,10 +182,13 @@ class _MetricReviewer:
             self._ignored = parse_series_selector(f"{{{ignored}}}")
             finding = report_ignored_selector(f"the query for {self._name}", ignored)
             await self._add_with_command(finding.code, finding.text, shape, "add <<.LabelMatchers>> to the rule")
-        if command := await self._build_command(shape):
-            self._review.commands.append(command)
 
-        if not isinstance(reading, ReadFailure) and get_values_milli(reading, self._metric):
+        values = get_values_milli(reading, self._metric)
+        lacks_pod = isinstance(self._metric, PodsMetric) and any(pod.name not in values for pod in self._workload.pods)
+        if lacks_pod or not values:
+            self._review.commands.append(await self._build_command(shape))
+
+        if values:
             check = await self._review_value(trace.promql, shape)
             await self._check_lag(check, proposed)
         elif not trace.non_finite:
@@ -193,15 +197,15 @@ class _MetricReviewer:
             finding = report_unguarded(self._name)
             await self._add_with_command(finding.code, finding.text, shape, finding.remedy, "advice")
 
-    async def review_unknown(self) -> None:
-        """Look for the series of a failing metric that no query was sent for."""
+    async def derive_unknown(self) -> Command | None:
+        """Look for the series of a failing metric that no query was sent for, and return the command that uses it."""
         rules = self._inputs.rules or AdapterRules()
         stem = self._name.removesuffix("_per_second")
         guesses = list(guess_series((*rules.custom, *rules.external), self._name))
         for rule, series in guesses:
             query = Matchers(UNRESTRICTED, self._metric.metric.parse_selector()).render(rule.template, series, ["pod"])
             if not QueryShape(query.text).keeps_unit:
-                return  # The HPA's target has the unit of the rule's result.
+                return None  # The HPA's target has the unit of the rule's result.
         names = [series for _, series in guesses]
         matchers = [
             Matcher(item.key, "=", item.values[0])
@@ -209,11 +213,11 @@ class _MetricReviewer:
             if item.operator in ("=", "in") and len(item.values) == 1
         ]
         if len(matchers) < len(self._metric.metric.parse_selector().requirements):
-            return  # A selector without them would change the meaning.
+            return None  # A selector without them would change the meaning.
         for name in dict.fromkeys((*names, self._name, f"{stem}_total", stem)):
             if await self._resolver.exists(MetricSelector(name)):
-                self._review.commands.append(self._format_command(f"--metric={MetricSelector(name, tuple(matchers))}"))
-                return
+                return self._format_command(f"--metric={MetricSelector(name, tuple(matchers))}")
+        return None
 
     async def _review_missing(self, reading: Reading, shape: QueryShape) -> None:
         subject = f"the query for {self._name}"
@@ -410,6 +414,11 @@ class _MetricReviewer:
 
     async def _build_command(self, shape: QueryShape) -> Command | None:
         """Build the command that derives a query from the same series, if the HPA's target would keep its meaning."""
+        if shape not in self._commands:
+            self._commands[shape] = await self._derive_command(shape)
+        return self._commands[shape]
+
+    async def _derive_command(self, shape: QueryShape) -> Command | None:
         if len(shape.main_uses) != 1 or not shape.keeps_unit:
             return None
         use = shape.main_uses[0]
@@ -443,10 +452,8 @@ class _MetricReviewer:
 
     def _format_command(self, *source: str) -> Command:
         target = self._workload.target
-        group = target.api_version.rpartition("/")[0]
-        kind = target.kind.lower() if group in ("", "apps") else f"{target.kind.lower()}.{group}"
         flags = (f"--namespace={self._hpa.namespace}", f"--replace-metric={self._name}", *source, "--dry-run")
-        return kubectl("hpa", "create", f"{kind}/{target.name}", *flags)
+        return kubectl("hpa", "create", f"{format_resource_type(target)}/{target.name}", *flags)
 
 
 def _is_liveness(selector: MetricSelector) -> bool:

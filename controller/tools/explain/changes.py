@@ -23,6 +23,7 @@ from controller.api.observed import (
 from controller.api.spec import (
     ContainerResourceMetric,
     MetricSpec,
+    PodsMetric,
     ResourceMetric,
     get_effective_target,
     has_value_target,
@@ -320,9 +321,11 @@ def format_level(level: MetricLevel, metric: MetricSpec, value: int) -> str:
     return f"{value}%" if level.unit == "percent" else format_amount(value, resource_name(metric))
 
 
-def format_level_name(level: MetricLevel, metric: MetricSpec) -> str:
-    """Name the value, such as `average CPU` or `external backlog`."""
+def format_level_name(level: MetricLevel, metric: MetricSpec, *, is_total: bool) -> str:
+    """Name the value, such as `average CPU`. `is_total` is False if the query of an AverageValue returns no total."""
     name = metric_name(metric)
     if level.unit != "total":
-        return f"average {name}"
-    return name if has_value_target(metric) else f"the total of {name}"
+        return name if isinstance(metric, PodsMetric) else f"average {name}"
+    if has_value_target(metric):
+        return name
+    return f"the total of {name}" if is_total else f"the query result for {name}"

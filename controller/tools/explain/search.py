@@ -12,6 +12,7 @@ from controller.algorithm.legacy.decision import DOWNSCALE_FORBIDDEN_WINDOW_NS, 
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Decision, MetricFailure, Path, Proposal
 from controller.api.spec import Tolerance, tolerances_for_hpa
+from controller.tools.diagnosis.prometheus import is_averaged_twice
 from controller.tools.explain.changes import (
     AdvanceTime,
     Change,
@@ -284,7 +285,7 @@ class _Search:
                 continue
             threshold, count = reached
             just_short = threshold - 1 if up else threshold + 1
-            name = format_level_name(level, metric)
+            name = format_level_name(level, metric, is_total=not is_averaged_twice(self._inputs, level.index))
             side = "above" if up else "below"
             condition = f"{side} {format_level(level, metric, just_short)}"
             movement = f"{'rises' if up else 'falls'} {condition}"

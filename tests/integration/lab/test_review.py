@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from controller.algorithm.record import SyncInputs
 from controller.api.annotations import get_queries
 from controller.api.codec.watched import decode_watched_autoscaler
+from controller.api.observed import ReadFailure
 from controller.api.spec import Autoscaler, Reference
 from controller.kube.rest.client import RestClient
 from controller.metrics.options import ServerSettings, SourceSettings
@@ -22,6 +23,8 @@ from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.prometheus import apply_reviews, check_queries
 from controller.tools.diagnosis.snapshot import Review
 from controller.tools.doctor.queries import ReviewInputs, review_hpa
+from controller.tools.explain.report import explain_sync
+from controller.tools.explain.response import format_alternatives
 from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver.manifests import dump_yaml
 from controller.tools.resolver.model import Overrides, UnresolvedError, WorkloadFacts
@@ -117,6 +120,25 @@ async def test_fallback_does_not_hide_a_selector_without_series() -> None:
 async def test_zero_without_a_guard_is_reported() -> None:
     _, review = await review_query(EXPORTER, "sum(depth{<<.LabelMatchers>>}) or (vector(0) and on () min(up) == 1)")
     assert [(item.code, bool(item.snippet)) for item in review.findings] == [(Code.PROMETHEUS_UNGUARDED, True)]
+
+
+@pytest.mark.parametrize(("operation", "name"), [("avg", "the query result for"), ("sum", "the total of")])
+async def test_explain_does_not_call_an_average_a_total(operation: str, name: str) -> None:
+    inputs, _ = await review_query(EVERY_POD, f"{operation}(depth{{<<.LabelMatchers>>}})")
+    explained = explain_sync(inputs, None)
+    assert f"if {name} external depth" in " ".join(format_alternatives(explained))
+    assert any("divides by the replicas again" in cause.text for cause in explained.causes) == (operation == "avg")
+
+
+async def test_healthy_metric_offers_no_command_for_the_findings_of_others() -> None:
+    _, review = await review_query(EXPORTER, "sum(depth{<<.LabelMatchers>>})")
+    assert (review.findings, review.commands) == ([], [])
+
+
+def test_failed_lookup_of_a_rule_is_no_missing_rule() -> None:
+    reading = ReadFailure("timed out", "prometheus", kind="unavailable", lookup_error="timed out")
+    inputs = SyncInputs(b.hpa(b.pods_metric(1)), b.observation(b.scale(1), reading), b.history(), b.now())
+    assert [finding.code for finding in check_queries(inputs, 0)] == [Code.PROMETHEUS_UNAVAILABLE]
 
 
 async def test_sum_of_a_queue_that_every_pod_reports_is_doubted() -> None:

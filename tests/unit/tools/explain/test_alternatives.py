@@ -93,7 +93,7 @@ def test_steady_metric_has_upper_and_lower_threshold() -> None:
 
 
 THRESHOLDS: Final[dict[str, tuple[MetricSpec, Reading, str, str, str]]] = {
-    "average": (pods_metric(700), samples(700, 700, 700), "average requests per pod", "0.77", "at or below 0.46"),
+    "average": (pods_metric(700), samples(700, 700, 700), "requests per pod", "0.77", "at or below 0.46"),
     "average of a resource": (cpu(average_milli=500), usage(500, 500, 500), "average CPU", "550m", "at or below 333m"),
     "total of an object": (
         object_metric(value_milli=2000),
