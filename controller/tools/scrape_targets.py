@@ -7,7 +7,7 @@ from controller.tools.query_shape import MetricSelector, QueryShape
 
 Labels = Mapping[str, str]
 Fetch = Callable[[str], Awaitable[Sequence[Labels]]]
-"""Runs a query and returns the labels of its series. A value that the reader may not see is ""."""
+"""Runs a PromQL query and returns the labels of each series. Label values from another namespace may be empty."""
 
 _NAMES_SHOWN: Final = 3
 _IS_FAILING: Final = {"min_over_time": "== 0", "max_over_time": "!= 0"}
@@ -32,6 +32,8 @@ def describe_failing(selector: MetricSelector, series: Iterable[Labels]) -> str:
     targets = describe_targets(series) or f"a target of {selector}"
     if selector.name == "up":
         return f"Prometheus cannot scrape {targets}"
+    if selector.name.endswith("_up"):
+        return f"{targets} cannot read its backend ({selector.name} is 0)"
     return f"{targets} cannot read its backend, according to {selector.name}"
 
 
