@@ -43,7 +43,7 @@ RATE_S: Final = 120
 """The range of the rate of CPU usage."""
 
 MATURE_AGE_S: Final = 3_600
-"""The age at which a pod has certainly finished a warm-up that nobody declared."""
+"""The age at which a pod is assumed to be warm, even if the HPA does not declare its warm-up."""
 
 _LOOKBACK_S: Final = 300
 """The age of the oldest sample that an instant selector returns, by Prometheus's default."""

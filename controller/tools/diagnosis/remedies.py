@@ -27,7 +27,7 @@ class Permissions(msgspec.Struct, frozen=True):
     def reword(
         self, remedy: str, code: str = "", subjects: Iterable[str] = (), commands: Sequence[Command] = ()
     ) -> str:
-        """Return a remedy, preceded by whom to ask if the user cannot apply it.
+        """Return a remedy, worded as a request if the user lacks the permission to apply it.
 
         Args:
             remedy: The fix, or "".

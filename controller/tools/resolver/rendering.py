@@ -194,14 +194,15 @@ class PlanRenderer:
         The target of a sidecar must not vouch for an application that is not scraped. Workloads share the text of a
         rate, so it names no job, but asks which jobs export the counter. An idle job may export no gauge at all.
         """
-        plan = self._plan
-        jobs = [] if plan.is_counter else [match_any("job", list_values(self._selection.series, "job"))]
-        liveness = self._select_target(self._get_liveness_name(), *jobs)
+        selection = self._selection
+        if self._plan.is_counter:
+            return f"{self._count_live_scrapes()} and on (job) {self._select_target(selection.given.name)}"
+        return self._count_live_scrapes(match_any("job", list_values(selection.series, "job")))
+
+    def _count_live_scrapes(self, *matchers: Matcher) -> str:
+        liveness = self._select_target(self._get_liveness_name(), *matchers)
         # The range has a margin, so it can still hold enough scrapes just after the first failed one.
-        scrapes = f"{liveness} * sum_over_time({liveness}{self._format_window(_IDLE_SCRAPES)}{self._wait})"
-        if not plan.is_counter:
-            return scrapes
-        return f"{scrapes} and on (job) {self._select_target(self._selection.given.name)}"
+        return f"{liveness} * sum_over_time({liveness}{self._format_window(_IDLE_SCRAPES)}{self._wait})"
 
     def _get_liveness_name(self) -> str:
         """Return the series that is 1 while an exporter is scraped and has its backend."""
