@@ -97,12 +97,12 @@ run: $(VENV)/.lab ## Run the controller against a local simulated cluster (flags
 	@$(BIN)/python -m lab $(LAB)
 
 .PHONY: test
-test: $(VENV)/.development ## Run the tests that need no cluster (select some with TESTS; COVERAGE=1 adds branch coverage)
+test: $(VENV)/.development ## Run the tests that need no cluster (select some with TESTS; COVERAGE=1 adds the core's branch coverage)
 	$(BIN)/python -m pytest $(if $(filter-out 0,$(COVERAGE)),--cov=controller) $(or $(TESTS),--numprocesses=auto --dist=loadscope)
 
 .PHONY: coverage-check
 coverage-check: $(VENV)/.development ## Check the core's branch coverage, after make test COVERAGE=1
-	$(BIN)/python -m coverage report --format=total --omit='controller/tools/*,controller/cli/*' --fail-under=91
+	$(BIN)/python -m coverage report --format=total --fail-under=91
 
 # controller/kube subclasses the library's generated client, so any release can break it.
 .PHONY: test-newest-client

@@ -1,10 +1,11 @@
 import asyncio
 import os
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 import structlog
-from hypothesis import Phase, given, settings
+from hypothesis import Phase, given, is_hypothesis_test, settings
 from hypothesis import strategies as st
 
 from tests.support.leaks import check_leaks, freeze_heap  # noqa: F401  # Fixtures for every test.
@@ -22,6 +23,18 @@ settings.register_profile(
     phases=[phase for phase in Phase if phase is not Phase.explain],
 )
 settings.load_profile("suite")
+
+_UNTRACED = tuple(
+    Path(__file__).parent / name
+    for name in ("fuzz", "integration/cli", "integration/lab", "unit/cli", "unit/lab", "unit/tools")
+)
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Count only the core's own example tests toward its coverage. Tracing would double the time of the others."""
+    is_generated = is_hypothesis_test(getattr(item, "obj", None))
+    if is_generated or any(map(item.path.is_relative_to, _UNTRACED)):
+        item.add_marker(pytest.mark.no_cover)
 
 
 @pytest.fixture(autouse=True, scope="session")
