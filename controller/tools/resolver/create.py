@@ -367,9 +367,21 @@ def _list_trial_warnings(metric: DerivedMetric, trial: TrialResult, target: str)
             yield f"probes add {probes_per_s:.2g} requests per second to each pod, which counts as load"
         if plan.is_absent_zero and not any(trial.values.values()) and plan.selection.age_s > plan.interval_s:
             yield f"{plan.selection.given.name} is absent now, so the value 0 comes only from the fallback"
+    if trial.pods_missing:
+        yield _explain_missing_pods(metric, trial.pods_missing)
     if trial.is_guard_closed:
         yield f"the guard has no value yet, because {_explain_closed_guard(metric)}"
     yield from (f"no scale-down while: {text}" for text in trial.errors)
+
+
+def _explain_missing_pods(metric: DerivedMetric, count: int) -> str:
+    problem = f"the metric has no value for {count} of the pods, which can block a scale-down"
+    can_read_zero = any(
+        plan.targets is not None and not plan.is_absent_zero and not plan.selection.is_written for plan in metric.plans
+    )
+    if not can_read_zero:
+        return problem
+    return f"{problem}; pass --absent-as-zero=true only if you know that a pod without this series is idle"
 
 
 def _explain_closed_guard(metric: DerivedMetric) -> str:

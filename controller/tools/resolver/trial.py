@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from controller.algorithm.details import PerPodDetails
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Proposal
@@ -47,6 +48,7 @@ class TrialResult(msgspec.Struct, frozen=True):
         proposed: The replicas that the metrics with a value ask for, before `minReplicas` and `maxReplicas`.
         is_guard_closed: Whether the metric has a guard that has no value now.
         errors: The failures of the other metrics.
+        pods_missing: The number of pods that a Pods metric has no value for.
     """
 
     values: Mapping[str, float]
@@ -55,6 +57,7 @@ class TrialResult(msgspec.Struct, frozen=True):
     proposed: int
     is_guard_closed: bool = False
     errors: tuple[str, ...] = ()
+    pods_missing: int = 0
 
     def describe_value(self) -> str:
         """Describe the value, such as `30 per pod (3 measured, from 25 to 35)`."""
@@ -106,6 +109,7 @@ class TrialRunner:
 
         values = {name: milli / 1000 for name, milli in get_values_milli(reading, autoscaler.metrics[0]).items()}
         is_divided = not metric.is_per_pod and metric.target_type != "Value"
+        details = results[0].details
         return TrialResult(
             values,
             sum(values.values()) / (replicas if is_divided else len(values)),
@@ -113,6 +117,7 @@ class TrialRunner:
             max(result.replicas for result in results if isinstance(result, Proposal)),
             is_guard_closed=bool(metric.guard) and not isinstance(results[1], Proposal),
             errors=tuple(result.error for result in results[len(own) :] if not isinstance(result, Proposal)),
+            pods_missing=len(details.grouping.missing) if isinstance(details, PerPodDetails) else 0,
         )
 
     async def read(

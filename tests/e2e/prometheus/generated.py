@@ -62,6 +62,12 @@ def list_breakages(query: str, metric: dict[str, Any], series: str) -> Iterator[
         yield "aggregated by another label", re.sub(r"sum by \((\w+), job", "sum by (job", query), metric
 
 
+def _list_overrides(scene: Scene) -> list[str]:
+    """Return the flag with which the user says that a silent pod is idle. Only a counter with labels shows that."""
+    is_inferred = scene.is_counter and len(scene.parts) > 1
+    return ["--absent-as-zero=true"] if scene.is_gappy and not is_inferred else []
+
+
 class Run:
     """A control plane, a Prometheus and a controller for some scenes.
 
@@ -120,6 +126,12 @@ class Run:
         for arguments in waiting:
             result = await run_create(arguments, self._flags, self._queries)
             assert result.code == 0, result
+
+    async def check_warns_of_silent_pod(self, arguments: Sequence[str]) -> None:
+        """Check that `create` reports the pod without a value, and names the flag that reads it as 0."""
+        result = await run_create([*arguments, "--dry-run"], self._flags, {})
+        text = " ".join((result.output + result.errors).split())
+        assert "no value for 1 of the pods, which can block a scale-down; pass --absent-as-zero=true" in text, result
 
     async def list_rescales(self, scenes: Sequence[Scene]) -> list[str | None]:
         """Return the time of each HPA's last rescale."""
@@ -227,9 +239,13 @@ async def check_scenes(directory: Path, seed: int, count: int, *, is_built_in: b
         await wait_until(lambda: prometheus.query(enough), "enough samples", timeout_s=120, poll_s=1)
 
         flags = "create", "statefulset/web", f"--target={TARGET}", "--max=12", "--yes"
-        await run.create_all(
-            {scene.namespace: (*flags, f"--namespace={scene.namespace}", f"--metric={scene.name}") for scene in scenes}
-        )
+        commands = {}
+        for scene in scenes:
+            arguments = *flags, f"--namespace={scene.namespace}", f"--metric={scene.name}"
+            if overrides := _list_overrides(scene):
+                await run.check_warns_of_silent_pod(arguments)
+            commands[scene.namespace] = *arguments, *overrides
+        await run.create_all(commands)
         scenes = [scene for scene in scenes if scene.namespace not in run.refused]
         await run.wait_for_counts(scenes)
         for scene in scenes:
@@ -248,7 +264,7 @@ async def check_scenes(directory: Path, seed: int, count: int, *, is_built_in: b
             problems = await run.diagnose(scene, needs_fix=True)
             snippets = [item["snippet"] for item in problems if item["snippet"]]
             assert snippets, (scene.layout, breakage, problems)
-            fixes[scene.namespace] = read_fix(snippets[0])
+            fixes[scene.namespace] = read_fix(snippets[0]) + _list_overrides(scene)
         await run.create_all(fixes)
         for scene in scenes:
             scene.replicas = 3 + (scene.replicas + 1) % 3  # A count that only stayed where it was proves nothing.
