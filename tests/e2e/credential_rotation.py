@@ -76,7 +76,8 @@ async def _tokens(plane: ControlPlane, name: str) -> AsyncIterator[tuple[str, st
 @asynccontextmanager
 async def token_file(plane: ControlPlane, directory: Path) -> AsyncIterator[Rotation]:
     """Provide a token file like the one that the kubelet projects."""
-    name, path = "token-file", directory / "token"
+    name = "token-file"
+    path = directory / "token"
     async with _tokens(plane, name) as (first, second, revoke):
         _replace(path, first)
 
@@ -91,7 +92,8 @@ async def token_file(plane: ControlPlane, directory: Path) -> AsyncIterator[Rota
 @asynccontextmanager
 async def token_plugin(plane: ControlPlane, directory: Path) -> AsyncIterator[Rotation]:
     """Provide an exec plugin that returns a token without an expiry time."""
-    name, path = "token-plugin", directory / "token.json"
+    name = "token-plugin"
+    path = directory / "token.json"
     async with _tokens(plane, name) as (first, second, revoke):
         _replace(path, _exec_credential({"token": first}))
 
@@ -107,7 +109,8 @@ async def token_plugin(plane: ControlPlane, directory: Path) -> AsyncIterator[Ro
 def certificate_files(plane: ControlPlane, directory: Path) -> Rotation:
     """Provide client certificate and key files."""
     name = "certificate-files"
-    certificate, key = directory / "client.crt", directory / "client.key"
+    certificate = directory / "client.crt"
+    key = directory / "client.key"
     credentials = [plane.credential_for(f"{name}-{number}", [CONTROLLERS]) for number in (1, 2)]
 
     def put(number: int) -> None:
@@ -128,7 +131,8 @@ def certificate_files(plane: ControlPlane, directory: Path) -> Rotation:
 
 def certificate_plugin(plane: ControlPlane, directory: Path) -> Rotation:
     """Provide an exec plugin whose first client certificate expires soon."""
-    name, path = "certificate-plugin", directory / "certificate.json"
+    name = "certificate-plugin"
+    path = directory / "certificate.json"
 
     def put(number: int, **status: str) -> None:
         credential = plane.credential_for(f"{name}-{number}", [CONTROLLERS])

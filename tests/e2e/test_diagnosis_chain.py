@@ -43,7 +43,9 @@ BUILTIN_CONTROLLERS = [
 ]
 TIMEOUT_S = 600.0
 """Only a failing test waits this long. One run of `doctor` can take a minute on an overloaded machine."""
-REVERTED, AT_MAXIMUM, HEALTHY = "replicas-reverted-by-another-writer", "at-maximum", "healthy"
+REVERTED = "replicas-reverted-by-another-writer"
+AT_MAXIMUM = "at-maximum"
+HEALTHY = "healthy"
 # The link, the code and a part of the text of the first finding, by namespace.
 EXPECTED = {
     "no-target": ("target", "target-missing", "Deployment app does not exist"),
@@ -80,7 +82,9 @@ class BrokenCluster:
     """A cluster with the cases of `EXPECTED` and one healthy workload. Each HPA is named `app`."""
 
     def __init__(self, plane: ControlPlane, server: MetricsServer) -> None:
-        self.plane, self.server, self.address = plane, server, ""
+        self.plane = plane
+        self.server = server
+        self.address = ""
 
     async def populate(self) -> None:
         """Create the objects of all cases."""
@@ -97,10 +101,8 @@ class BrokenCluster:
         for name in copied:
             await plane.kubectl("create", f"--namespace={name}", f"--filename={CASES / name / 'objects.yaml'}")
         await plane.kubectl("create", "quota", "cpu", "--namespace=stateful-quota", "--hard=requests.cpu=250m")
-        queue, cpu = (
-            autoscalers.external("queue", averageValue="10"),
-            autoscalers.resource("cpu", averageUtilization=50),
-        )
+        queue = autoscalers.external("queue", averageValue="10")
+        cpu = autoscalers.resource("cpu", averageUtilization=50)
         for name, kind, requests, metric in (
             ("no-target", DEPLOYMENT, None, queue),
             ("no-request", DEPLOYMENT, {}, cpu),

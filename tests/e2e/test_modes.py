@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.usefixtures("controller_rbac")
 
-QUEUE, WORKER = "queue", "worker"
+QUEUE = "queue"
+WORKER = "worker"
 USER = "has-modes"
 CONFIG_MAPS = f"/api/v1/namespaces/{LEASE_NAMESPACE}/configmaps"
 

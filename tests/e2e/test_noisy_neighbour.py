@@ -19,7 +19,8 @@ from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
-WORKER, QUEUE = "worker", "queue"
+WORKER = "worker"
+QUEUE = "queue"
 # With these limits, API Priority and Fairness queues about 300 requests per user and rejects the rest.
 SMALL = ("--max-requests-inflight=12", "--max-mutating-requests-inflight=6")
 SHORT_LEASE = (
@@ -58,7 +59,8 @@ async def test_leadership_is_not_lost_by_throttling(tmp_path: Path) -> None:
         await roles.define_cluster_role(admin, "e2e:noise", [reads])
         await roles.bind_cluster_role(admin, "e2e:noise", roles.user("noisy-neighbour"))
         await roles.wait_allowed(admin, roles.user("noisy-neighbour"), "list", "configmaps")
-        authority, log = plane.files.authority.certificate, plane.files.logs / "noise.log"
+        authority = plane.files.authority.certificate
+        log = plane.files.logs / "noise.log"
         files: list[str | Path] = [authority, noisy.certificate, noisy.key]
         command = [sys.executable, "-m", "tests.e2e.api_flood", plane.url, *files]
         noise = ServerProcess("noise", command, log, {"PYTHONPATH": str(_ROOT)})

@@ -67,7 +67,8 @@ async def faulty_namespaces(
     control_plane: ControlPlane, registered_metrics_server: MetricsServer
 ) -> AsyncIterator[dict[Fault, str]]:
     """Create a namespace per fault, each with an HPA `web` that uses all metrics APIs."""
-    admin, namespaces = control_plane.admin, {}
+    admin = control_plane.admin
+    namespaces = {}
     async with AsyncExitStack() as stack:
         for fault in Fault:
             namespace = namespaces[fault] = await create_namespace(admin, "faulty")
@@ -145,7 +146,8 @@ async def test_missing_cpu_request_is_reported(
 async def test_scaling_is_visible_in_kubectl_and_upstream_metrics(
     control_plane: ControlPlane, registered_metrics_server: MetricsServer, namespace: str, controller: ControllerProcess
 ) -> None:
-    admin, values = control_plane.admin, registered_metrics_server.values
+    admin = control_plane.admin
+    values = registered_metrics_server.values
     await create_target(admin, namespace)
     values.set_external(namespace, "queue", Series("20"))
     await admin.create(autoscalers.path(namespace), autoscalers.manifest("web", WEB, [QUEUE]))
@@ -185,7 +187,9 @@ async def test_scaling_is_visible_in_kubectl_and_upstream_metrics(
 async def test_metrics_api_failure_is_reported(
     control_plane: ControlPlane, faulty_namespaces: dict[Fault, str], fault: Fault
 ) -> None:
-    admin, namespace, pattern = control_plane.admin, faulty_namespaces[fault], FAULT_MESSAGES[fault]
+    admin = control_plane.admin
+    namespace = faulty_namespaces[fault]
+    pattern = FAULT_MESSAGES[fault]
     await assert_failed(admin, namespace, "ScalingActive", "FailedGetResourceMetric", pattern)
     for reason in (
         "FailedGetPodsMetric",

@@ -93,7 +93,8 @@ async def holder(plane: ControlPlane) -> str:
 
 
 def _run_explain(kubeconfig: Path, *arguments: str, key: str = "shop/web") -> tuple[int, str, str]:
-    out, err = io.StringIO(), io.StringIO()
+    out = io.StringIO()
+    err = io.StringIO()
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
         code = main(["explain", key, "--kubeconfig", str(kubeconfig), *arguments])
     return code, out.getvalue(), err.getvalue()

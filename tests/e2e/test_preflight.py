@@ -75,7 +75,9 @@ async def test_missing_metrics_api_and_gate_mismatch_are_reported(tmp_path: Path
 async def test_revoked_scale_permission_affects_only_that_kind(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:
-    admin, user, role = control_plane.admin, "revoked", "e2e:scales-of-deployments"
+    admin = control_plane.admin
+    user = "revoked"
+    role = "e2e:scales-of-deployments"
     upstream = await admin.get(f"/apis/rbac.authorization.k8s.io/v1/clusterroles/{roles.UPSTREAM_ROLE}")
     others = [rule for rule in upstream["rules"] if rule["resources"] != ["*/scale"]]
     scales = {

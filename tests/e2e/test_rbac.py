@@ -62,7 +62,8 @@ async def test_missing_permissions_are_reported_and_can_be_granted_later(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:
     admin = control_plane.admin
-    user, role = "pods-forbidden", "e2e:without-pods"
+    user = "pods-forbidden"
+    role = "e2e:without-pods"
     upstream = await admin.get(f"/apis/rbac.authorization.k8s.io/v1/clusterroles/{roles.UPSTREAM_ROLE}")
     missing = (["pods"], [""]), (["*"], ["external.metrics.k8s.io"])
     rules = [rule for rule in upstream["rules"] if (rule["resources"], rule["apiGroups"]) not in missing]

@@ -122,7 +122,8 @@ async def test_fix_for_helm_4_keeps_the_pods(team: Team, tmp_path: Path) -> None
 
 @pytest.mark.parametrize("major", [3, 4])
 async def test_template_for_helm_keeps_the_count_of_the_hpa(team: Team, major: int, tmp_path: Path) -> None:
-    helm, one = Helm(team.plane.admin_kubeconfig, tmp_path, major), json.dumps(WITH_COUNT)
+    helm = Helm(team.plane.admin_kubeconfig, tmp_path, major)
+    one = json.dumps(WITH_COUNT)
     one = one.replace(f'"replicas": {REPLICAS}', '"replicas": 1')
     await install(team, helm, tmp_path / "chart", one)
     await team.plane.kubectl("scale", "deployment/web", f"-n={team.namespace}", f"--replicas={REPLICAS}")
@@ -153,7 +154,8 @@ async def test_stopped_controller_is_a_problem(team: Team) -> None:
 
 async def test_target_that_was_scaled_to_zero_is_no_problem(team: Team) -> None:
     await team.plane.admin.create(DEPLOYMENT.path(team.namespace), WITH_COUNT)
-    path, behavior = autoscalers.path(team.namespace, "web"), {"scaleDown": {"stabilizationWindowSeconds": 0}}
+    path = autoscalers.path(team.namespace, "web")
+    behavior = {"scaleDown": {"stabilizationWindowSeconds": 0}}
     await team.plane.admin.patch(path, {"spec": {"minReplicas": 0, "behavior": behavior}})
     team.server.values.set_external(team.namespace, "queue", Series("0"))
 

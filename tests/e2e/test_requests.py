@@ -105,7 +105,8 @@ async def test_steady_state_shares_reads_and_skips_writes(
         if scale_reads == "cache":
             await controller.wait_for_metric("hpa_controller_watch_alive", 1, resource="deployments")
         await controller.wait_for_syncs(4 * len(names))
-        syncs, position = (await controller.metrics()).syncs(), control_plane.audit_log.position()
+        syncs = (await controller.metrics()).syncs()
+        position = control_plane.audit_log.position()
         await controller.wait_for_syncs(8 * len(names))
         rounds = ((await controller.metrics()).syncs() - syncs) / len(names)
         requests = [request for request in controller.requests(position) if request.resource != "leases"]

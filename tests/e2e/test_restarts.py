@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.usefixtures("controller_rbac")
 
 PERIOD_S = 3.0
-BY_CPU, BY_QUEUE = "cpu", "queue"
+BY_CPU = "cpu"
+BY_QUEUE = "queue"
 CPU_MILLI_PER_REPLICA = 100
 QUEUE_MILLI_PER_REPLICA = 10_000
 WATCHED = {("autoscaling", "horizontalpodautoscalers"), ("", "pods"), ("apps", "deployments")}
@@ -63,7 +64,8 @@ def name(request: pytest.FixtureRequest) -> str:
 async def start_environment(
     plane: ControlPlane, server: MetricsServer, namespace: str, name: str
 ) -> AsyncIterator[Environment]:
-    admin, values = plane.admin, server.values
+    admin = plane.admin
+    values = server.values
     loads = {
         BY_CPU: (Load(load.usage(values, namespace, "cpu"), 3 * CPU_MILLI_PER_REPLICA), CPU_MILLI_PER_REPLICA),
         BY_QUEUE: (

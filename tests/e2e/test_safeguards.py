@@ -112,7 +112,8 @@ async def test_built_in_controller_scales_up_below_target(tmp_path: Path) -> Non
 
 async def test_safeguards_keep_replicas_until_load_triples(tmp_path: Path) -> None:
     async with start_cluster(tmp_path) as (cluster, workload):
-        admin, namespace = cluster.plane.admin, cluster.namespace
+        admin = cluster.plane.admin
+        namespace = cluster.namespace
         await install_controller_rbac(admin)
         await create_custom_kind(admin, FLEET)
         async with ControllerProcess.start(cluster.plane, "safeguards"):

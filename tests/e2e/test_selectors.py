@@ -46,7 +46,8 @@ async def server_error(admin: ApiClient, path: str, text: str) -> str | None:
 
 async def test_rejects_same_selectors_as_api_server(control_plane: ControlPlane, namespace: str) -> None:
     """The messages must also map one to one, because a changed message causes a status write."""
-    path, rng = f"/api/v1/namespaces/{namespace}/configmaps", random.Random(1)  # noqa: S311 - a fixed sequence
+    path = f"/api/v1/namespaces/{namespace}/configmaps"
+    rng = random.Random(1)  # noqa: S311 - a fixed sequence
     texts = sorted({generate_selector(rng) for _ in range(COUNT)})
     results = [(text, parse_error(text), await server_error(control_plane.admin, path, text)) for text in texts]
     assert [text for text, our, their in results if (our is None) is not (their is None)] == []

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 
     from tests.support.cluster.control_plane import ControlPlane
 
-BAD_INPUT, UNREACHABLE = 2, 3
+BAD_INPUT = 2
+UNREACHABLE = 3
 _NO_PORTS = [f"--{name}-bind-address=127.0.0.1:0" for name in ("metrics", "health-probe", "introspection")]
 
 

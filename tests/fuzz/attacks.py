@@ -255,7 +255,8 @@ def nest_queries(tenant: Tenant) -> None:
 def schedule_rare_times(tenant: Tenant) -> None:
     """Use windows that rarely or never match, in time zones that skip hours or days."""
     choose = tenant.random.choice
-    days, zone = choose(("*/31 * 1#5", "29 2 1#5", "31 2,4 *", "L 2 5L")), choose(("UTC", "Pacific/Apia"))
+    days = choose(("*/31 * 1#5", "29 2 1#5", "31 2,4 *", "L 2 5L"))
+    zone = choose(("UTC", "Pacific/Apia"))
     windows = [
         f"{{start: '{minute} 1 {days}',end: '{minute} 2 {days}',minReplicas: 1,timeZone: {zone}}}"
         for minute in range(tenant.count(40))
@@ -328,7 +329,8 @@ def use_legacy_algorithm(tenant: Tenant) -> None:
 
 def enlarge_pod_selector(tenant: Tenant) -> None:
     """Match a selector with thousands of terms against many label sets."""
-    tenant.selector, tenant.pod_count = _build_large_selector(tenant), 500
+    tenant.selector = _build_large_selector(tenant)
+    tenant.pod_count = 500
 
 
 def repeat_containers(tenant: Tenant) -> None:

@@ -103,7 +103,8 @@ class Run:
         """Record the longest time for which the OS did not schedule this process."""
         loop = asyncio.get_running_loop()
         while True:
-            start_s, cpu_s = loop.time(), process_time()
+            start_s = loop.time()
+            cpu_s = process_time()
             await asyncio.sleep(_TICK_S)
             lost_s = loop.time() - start_s - _TICK_S - (process_time() - cpu_s)
             self._stalled_s = max(self._stalled_s, lost_s)

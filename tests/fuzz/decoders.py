@@ -124,4 +124,5 @@ def _time(target: Target, data: bytes, stats: TargetStats, took_s: float, clock:
         target.read(data)
     relative = min(took_s, clock() - start_s) * 1e6 / kilobytes
     if relative > stats.slowest_us:
-        stats.slowest_us, stats.slowest_bytes = relative, len(data)
+        stats.slowest_us = relative
+        stats.slowest_bytes = len(data)

@@ -104,7 +104,8 @@ def check_isolation(seed: int, recipes: Iterable[Recipe]) -> IsolationResults:
 
 class _IsolationRun:
     def __init__(self, loop: MeteredLoop, cluster: TenantCluster, seed: int) -> None:
-        self._loop, self._cluster = loop, cluster
+        self._loop = loop
+        self._cluster = cluster
         self._random = Random(seed)  # noqa: S311
         self._numbers = count()
         self._healthy = _build_healthy_tenants(self._random)
@@ -116,7 +117,8 @@ class _IsolationRun:
         self._results = IsolationResults()
 
     async def run(self, recipes: Sequence[Recipe]) -> IsolationResults:
-        cluster, results = self._cluster, self._results
+        cluster = self._cluster
+        results = self._results
         for resource in (HPAS, "events"):
             cluster.cluster.subscribe(resource, self._on_write)
         self._scrape()
@@ -138,18 +140,22 @@ class _IsolationRun:
                     self._check_cleanup(manager)
         if not self._has_seen_secret:
             self._report("the victim's own HPA does not show its value, so a leak would go unnoticed")
-        results.longest_step_s, results.cpu_s = self._loop.longest_step_s, self._loop.cpu_s
+        results.longest_step_s = self._loop.longest_step_s
+        results.cpu_s = self._loop.cpu_s
         return results
 
     @asynccontextmanager
     async def _run_controller(self) -> AsyncIterator[Manager]:
         with tempfile.TemporaryDirectory(prefix="isolation-") as directory:
-            kubeconfig, rules = Path(directory, "kubeconfig"), Path(directory, "rules.yaml")
+            kubeconfig = Path(directory, "kubeconfig")
+            rules = Path(directory, "rules.yaml")
             write_kubeconfig(kubeconfig, self._cluster.api.url)
             rules.write_text(RULES)  # noqa: ASYNC240
             flags = [*_FLAGS, f"--prometheus-url={self._cluster.prometheus.url}", f"--prometheus-rules={rules}"]
-            options, config = parse_options(*flags), load(str(kubeconfig), environment={})
-            context, stop = Context(), asyncio.Event()
+            options = parse_options(*flags)
+            config = load(str(kubeconfig), environment={})
+            context = Context()
+            stop = asyncio.Event()
             self._loop.calibrate()
             manager = context.run(
                 build_manager, options, config, Introspection, clock=self._cluster, observers=(self._on_sync,)
@@ -166,7 +172,8 @@ class _IsolationRun:
                     self._report(f"the controller did not stop cleanly: {running!r:.300}")
 
     async def _run_round(self, recipes: Sequence[Recipe]) -> None:
-        cluster, results = self._cluster, self._results
+        cluster = self._cluster
+        results = self._results
         self._loop.calibrate()
         self._hostile.clear()
         self._events.clear()

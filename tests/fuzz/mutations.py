@@ -144,10 +144,13 @@ def _nest(random: Random, locations: Sequence[Slot]) -> None:
 
 
 def _swap(random: Random, locations: Sequence[Slot]) -> None:
-    (one, here), (other, there) = random.choice(locations), random.choice(locations)
+    one, here = random.choice(locations)
+    other, there = random.choice(locations)
     # Encode first, so that swapping a value with its ancestor creates no cycle.
-    one_value, other_value = encode(one[here]), encode(other[there])
-    one[here], other[there] = msgspec.Raw(other_value), msgspec.Raw(one_value)
+    one_value = encode(one[here])
+    other_value = encode(other[there])
+    one[here] = msgspec.Raw(other_value)
+    other[there] = msgspec.Raw(one_value)
 
 
 def _change_container(random: Random, locations: Sequence[Slot]) -> None:

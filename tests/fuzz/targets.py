@@ -112,7 +112,8 @@ def _pod_metrics(data: bytes) -> Outcome:
 
 def _watch(data: bytes) -> Outcome:
     """Decode a pod watch that arrives in two chunks."""
-    lines, messages = LineSplitter(), []
+    lines = LineSplitter()
+    messages = []
     half = len(data) // 2
     try:
         for line in _feed(lines, data[:half], data[half:], b"\n"):

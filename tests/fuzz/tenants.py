@@ -53,7 +53,10 @@ class TenantCluster:
     """
 
     def __init__(self, cluster: Cluster, api: Proxy, prometheus: Proxy, series: SeriesStore) -> None:
-        self.cluster, self.api, self.prometheus, self._series = cluster, api, prometheus, series
+        self.cluster = cluster
+        self.api = api
+        self.prometheus = prometheus
+        self._series = series
         self.demand = 1
         self.range_queries = 0
         self._tenants: dict[str, Tenant] = {}
@@ -167,7 +170,8 @@ class TenantCluster:
 async def start_tenant_cluster() -> AsyncIterator[TenantCluster]:
     """Start the lab's API server and Prometheus, each behind a proxy."""
     # A short history keeps the lab from holding on to the large objects of earlier rounds.
-    cluster, series = Cluster(LabClock(asyncio.get_running_loop().time, _START), history_limit=200), SeriesStore()
+    cluster = Cluster(LabClock(asyncio.get_running_loop().time, _START), history_limit=200)
+    series = SeriesStore()
     async with (
         LabPrometheus(cluster.clock, series) as prometheus,
         LabServer(cluster) as server,

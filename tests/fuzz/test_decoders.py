@@ -109,7 +109,8 @@ def test_malformed_pod_metrics_item_does_not_affect_others() -> None:
 
 @given(st.binary(max_size=200), st.lists(st.integers(1, 20), max_size=30))
 def test_framing_is_independent_of_chunk_boundaries(stream: bytes, cuts: list[int]) -> None:
-    lines, at = LineSplitter(), 0
+    lines = LineSplitter()
+    at = 0
     found: list[bytes] = []
     for cut in [*cuts, len(stream)]:
         found += lines.feed(stream[at : at + cut])

@@ -65,7 +65,8 @@ async def test_truncated_gzip_is_an_error() -> None:
 
 
 def test_endless_watch_line_is_rejected() -> None:
-    lines, chunk = LineSplitter(), b" " * MEBIBYTE
+    lines = LineSplitter()
+    chunk = b" " * MEBIBYTE
     for _ in range(LINE_BYTES_MAX // MEBIBYTE):
         assert list(lines.feed(chunk)) == []
     with pytest.raises(ResponseTooLarge):
@@ -73,7 +74,8 @@ def test_endless_watch_line_is_rejected() -> None:
 
 
 def test_large_list_with_one_bad_item_is_accepted() -> None:
-    count, mutated = 10_000, 3_141
+    count = 10_000
+    mutated = 3_141
     item = corpus.pod_metrics(1)["items"][0]
     before, _, after = encode(item).partition(b'"web-0"')
     parts = [b'%s"web-%d"%s' % (before, number, after) for number in range(count)]

@@ -220,7 +220,8 @@ def pod(name: str = "web-0", **fields: Unpack[PodFields]) -> Pod:
 
     `ready` is the Ready condition's status, or None for no condition. By default, an unready pod was never ready.
     """
-    started_s, ready = fields.get("started_s", -3600.0), fields.get("ready", "True")
+    started_s = fields.get("started_s", -3600.0)
+    ready = fields.get("ready", "True")
     since_s = fields.get("ready_since_s", (started_s or 0) + (10 if ready == "True" else 0))
     return Pod(
         name=name,

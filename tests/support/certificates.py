@@ -25,7 +25,8 @@ def make_certificate(
     """Write `tls.key` and `tls.crt`. The chain in `tls.crt` includes the CA, so peers can use it as their CA file."""
     authority = trustme.CA()
     leaf = authority.issue_cert("127.0.0.1", common_name=common_name, key_type=key_type)
-    certificate_path, key_path = directory / "tls.crt", directory / "tls.key"
+    certificate_path = directory / "tls.crt"
+    key_path = directory / "tls.key"
     certificate_path.write_bytes(leaf.cert_chain_pems[0].bytes() + authority.cert_pem.bytes())
     key = leaf.private_key_pem.bytes()
     key_path.write_bytes(encrypt_key(key) if encrypted else key)

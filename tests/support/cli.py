@@ -35,7 +35,8 @@ class _Terminal(io.StringIO):
 
 def run_cli(*arguments: object, tty: bool = False) -> Result:
     """Run `hpa-controller` with these arguments. With `tty`, standard output claims to be a terminal."""
-    output, errors = _Terminal() if tty else io.StringIO(), io.StringIO()
+    output = _Terminal() if tty else io.StringIO()
+    errors = io.StringIO()
     with redirect_stdout(output), redirect_stderr(errors):
         try:
             code = main(list(map(str, arguments)))

@@ -48,8 +48,12 @@ class ModelWorkload:
 
     def replay(self, spec: dict[str, Any], demand: list[float], replicas: int) -> Replay:
         """Run an HPA with one metric on a demand, starting with `replicas` ready pods."""
-        result, ready_at_s, capacity, lost = Replay(), [-math.inf] * replicas, self.capacity, 0.0
-        scaler, ready = _Scaler(spec), replicas
+        result = Replay()
+        ready_at_s = [-math.inf] * replicas
+        capacity = self.capacity
+        lost = 0.0
+        scaler = _Scaler(spec)
+        ready = replicas
         [metric] = spec["metrics"]
         source = metric.get("resource") or metric.get("containerResource") or metric["pods"]
         counted = [source.get("container", item.name) == item.name for item in self.containers]
@@ -122,7 +126,8 @@ def generate_workload(seed: int, days: int) -> ModelWorkload:
     containers = [ModelContainer("app", 0.5, limit, ceiling, 1, rng.choice([0, 0.02, 0.1]))]
     for name in ("proxy", "logs")[: rng.choice([0, 1, 1, 2])]:
         limit = rng.choice([0.1, 0.2, 2, None])
-        share, idle = rng.choice([0, 0.05, 0.25]), rng.choice([0.002, 0.015, 0.06])
+        share = rng.choice([0, 0.05, 0.25])
+        idle = rng.choice([0.002, 0.015, 0.06])
         containers.append(ModelContainer(name, rng.choice([0.02, 0.1]), limit, limit or 4, share, idle))
     target = {"type": "Utilization", "averageUtilization": rng.randrange(30, 80, 5)}
     rps = {"type": "AverageValue", "averageValue": f"{rng.randrange(150, 350)}m"}
@@ -140,14 +145,20 @@ def generate_workload(seed: int, days: int) -> ModelWorkload:
         "maxReplicas": max(5, round(peak * rng.choice([3, 6, 20, 20]))),
         "metrics": [metric],
     }
-    start_up_s, sync_period_s = rng.choice([15, 60, 180, 300]), rng.choice([15, 60, 60, 120, 120])
+    start_up_s = rng.choice([15, 60, 180, 300])
+    sync_period_s = rng.choice([15, 60, 60, 120, 120])
     return ModelWorkload(containers, start_up_s, sync_period_s, _generate_demand(rng, peak, days), spec)
 
 
 def _generate_demand(rng: random.Random, peak: float, days: int) -> list[float]:
-    low, steepness = rng.choice([0.1, 0.3, 0.7]), rng.choice([1, 1, 50])
-    noise, noise_ticks = rng.choice([0, 0.05, 0.15, 0.3, 0.6]), rng.choice([1, 2, 4, 20, 60])
-    spikes_per_day, demand, factor, spike_ticks = rng.choice([0, 0, 2, 20]), [], 1.0, 0
+    low = rng.choice([0.1, 0.3, 0.7])
+    steepness = rng.choice([1, 1, 50])
+    noise = rng.choice([0, 0.05, 0.15, 0.3, 0.6])
+    noise_ticks = rng.choice([1, 2, 4, 20, 60])
+    spikes_per_day = rng.choice([0, 0, 2, 20])
+    demand = []
+    factor = 1.0
+    spike_ticks = 0
     for tick in range(days * DAY_TICKS):
         wave = (1 + max(-1, min(1, steepness * math.sin(2 * math.pi * tick / DAY_TICKS)))) / 2
         if tick % noise_ticks == 0:

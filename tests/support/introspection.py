@@ -40,7 +40,9 @@ def make_sync(
     usage_milli: int = 600, at_s: float = 0, key: str = "shop/web", blocked: BlockReason | None = None
 ) -> SyncRecord:
     """Sync an HPA whose three pods each request one core and use `usage_milli`."""
-    cached, past, at = make_hpa(key), history((3, -15)), now(at_s)
+    cached = make_hpa(key)
+    past = history((3, -15))
+    at = now(at_s)
     autoscaler = hpa(cpu(60), namespace=cached.namespace, name=cached.name)
     observed = observation(scale(3), usage(*[usage_milli] * 3), overlapping=(key,))
     decision = decide(autoscaler, observed, past, at)

@@ -137,12 +137,15 @@ class StubResponse:
     """The parts of aiohttp's response that the client uses. A body that is not bytes is encoded as JSON."""
 
     def __init__(self, body: object = b"{}", status: int = 200, headers: dict[str, str] | None = None) -> None:
-        self.status, self.headers, self.content = status, headers or {}, self
+        self.status = status
+        self.headers = headers or {}
+        self.content = self
         self._unread = body if isinstance(body, bytes) else msgspec.json.encode(body)
         self.total_bytes = len(self._unread)
 
     async def read(self, size: int) -> bytes:
-        data, self._unread = self._unread[:size], self._unread[size:]
+        data = self._unread[:size]
+        self._unread = self._unread[size:]
         return data
 
     async def readany(self) -> bytes:

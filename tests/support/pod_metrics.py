@@ -87,7 +87,8 @@ class Cluster:
 
     def pop_requests(self) -> Counter[str]:
         """Count the requests since the last call, by kind."""
-        requested, self.requested = self.requested, []
+        requested = self.requested
+        self.requested = []
         return Counter(map(kind, requested))
 
 

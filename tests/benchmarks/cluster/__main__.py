@@ -82,7 +82,9 @@ async def run_cases(
     args: argparse.Namespace,
 ) -> bool:
     """Measure the cases of a suite, saving SUITE.md and SUITE.json after each. Return whether all completed."""
-    cases, output, start_s = (BUILT_IN, DEFAULTS) if args.quick else SUITES[suite][1], args.output, time.monotonic()
+    cases = (BUILT_IN, DEFAULTS) if args.quick else SUITES[suite][1]
+    output = args.output
+    start_s = time.monotonic()
     results: dict[str, R] = {}
     markdown = ""
     for case in cases:

@@ -28,7 +28,9 @@ BASELINE: Final = "1736a7aa"
 
 _HPAS: Final = 5
 _RUNS: Final = 7
-_IDLE, _TOP, _COMPLETION = "Idle CPU with 5 HPAs (ms per second)", "CPU of `top` (ms)", "CPU of completing a name (ms)"
+_IDLE = "Idle CPU with 5 HPAs (ms per second)"
+_TOP = "CPU of `top` (ms)"
+_COMPLETION = "CPU of completing a name (ms)"
 _RATIOS_MAX: Final = {_IDLE: 0.5, _TOP: 0.6, _COMPLETION: 0.25}
 
 
@@ -84,7 +86,9 @@ async def measure(baseline: str, period_s: float, periods: int) -> str:
 
 async def _install(revision: str, directory: Path) -> Path:
     """Install a revision with its locked dependencies, and return its program. Both versions get cached bytecode."""
-    uv, venv, source = Path(sys.executable).with_name("uv"), directory / "venv", directory / "source"
+    uv = Path(sys.executable).with_name("uv")
+    venv = directory / "venv"
+    source = directory / "source"
     git = shutil.which("git") or "git"
     install = (uv, "pip", "install", "--python", venv, "--compile-bytecode")
     commands: tuple[tuple[str | Path, ...], ...] = (

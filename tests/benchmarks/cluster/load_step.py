@@ -48,7 +48,9 @@ CASES: Final = {
 """The description of each case by its namespace."""
 
 _WORKLOADS: Final = 5
-_PODS_BEFORE, _PODS_AFTER, _TARGET = 2, 6, 10
+_PODS_BEFORE = 2
+_PODS_AFTER = 6
+_TARGET = 10
 _LOAD_PER_POD: Final = 9.7
 """Requests per second. Noise in a rate exactly at the target could add a replica."""
 
@@ -59,7 +61,9 @@ class _Workload:
     """A Deployment whose pods share a constant request rate, which triples at `step_s`."""
 
     def __init__(self, plane: ControlPlane, namespace: str, name: str) -> None:
-        self.plane, self.namespace, self.name = plane, namespace, name
+        self.plane = plane
+        self.namespace = namespace
+        self.name = name
         self.simulator = WorkloadSimulator(plane.admin, DEPLOYMENT, namespace, name)
         self.requests: defaultdict[str, float] = defaultdict(float)
         self.step_s = self.scaled_s = math.inf
@@ -78,7 +82,8 @@ class _Workload:
         while True:
             pods = [pod["metadata"]["name"] for pod in await self.simulator.pods()]
             self.count_requests()
-            self._pods, self.replicas_max = pods, max(self.replicas_max, len(pods))
+            self._pods = pods
+            self.replicas_max = max(self.replicas_max, len(pods))
             if len(pods) >= _PODS_AFTER:
                 self.scaled_s = min(self.scaled_s, time.monotonic())
             await asyncio.sleep(1)
@@ -110,7 +115,8 @@ def _build_app(workloads: list[_Workload]) -> web.Application:
 async def measure() -> str:
     """Run all cases, which takes about 12 minutes, and return the Markdown table."""
     async with AsyncExitStack() as stack:
-        enter, directory = stack.enter_async_context, Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        enter = stack.enter_async_context
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         built_in, ours = [await enter(start_control_plane(server_filters=False)) for _ in range(2)]
         workloads = await _create_workloads(built_in, ours, stack)
         url = await enter(serving(_build_app(workloads)))
@@ -203,7 +209,8 @@ def _write_rules(path: Path, window: str) -> None:
 
 
 def _render(workloads: list[_Workload], window: str) -> str:
-    rows, medians_s = [], []
+    rows = []
+    medians_s = []
     for namespace, description in CASES.items():
         own = [item for item in workloads if item.namespace == namespace]
         times_s = sorted(item.scaled_s - item.step_s for item in own)

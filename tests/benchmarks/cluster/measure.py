@@ -80,11 +80,15 @@ async def measure(testbed: Testbed, case: Case, periods: int, *, burst: bool = F
 
     With `burst`, the load of all HPAs rises at once afterwards.
     """
-    plane, apps, stub, period_s = testbed.plane, testbed.apps, testbed.stub, testbed.period_s
+    plane = testbed.plane
+    apps = testbed.apps
+    stub = testbed.stub
+    period_s = testbed.period_s
     probes = random.Random(0).sample(apps, min(_PROBES, len(apps) // 2))  # noqa: S311 - the same probes in every case
     # Noise rescales every target, and hides the reaction to a spike.
     is_noisy = stub.variation == "noisy"
-    changed, stub.spikes_s = list(apps if is_noisy else stub.spikes_s.keys() - probes), {}
+    changed = list(apps if is_noisy else stub.spikes_s.keys() - probes)
+    stub.spikes_s = {}
     for start in range(0, len(changed), _RESETS_AT_ONCE):
         await asyncio.gather(*(reset_replicas(plane.admin, app) for app in changed[start : start + _RESETS_AT_ONCE]))
     for app in probes:
@@ -95,7 +99,8 @@ async def measure(testbed: Testbed, case: Case, periods: int, *, burst: bool = F
         controllers = await start_controllers(plane, case, period_s, stack)
         processes = [plane.api_server, *(controller.process for controller in controllers)]
         before = await warm_up(apps, period_s, controllers)
-        start_s, cpu_before_s = wall_s(), list(map(read_cpu_s, processes))
+        start_s = wall_s()
+        cpu_before_s = list(map(read_cpu_s, processes))
         spikes_s = {app: start_s + period_s * number / len(probes) for number, app in enumerate(probes)}
         stub.spikes_s = {} if is_noisy else dict(spikes_s)
         await asyncio.sleep(periods * period_s)
@@ -148,7 +153,8 @@ async def measure(testbed: Testbed, case: Case, periods: int, *, burst: bool = F
 async def _measure_burst(testbed: Testbed, probes: list[App]) -> float:
     """Raise the load of all other HPAs at once. Return the time until the last of them is rescaled, or infinity."""
     log = testbed.plane.audit_log
-    position, spikes_s = log.position(), dict.fromkeys(set(testbed.apps) - set(probes), wall_s())
+    position = log.position()
+    spikes_s = dict.fromkeys(set(testbed.apps) - set(probes), wall_s())
     testbed.stub.spikes_s |= spikes_s
     await asyncio.sleep(testbed.period_s)
     for _ in range(_BURST_PERIODS_MAX):

@@ -59,7 +59,8 @@ class MetricsStub:
                 writer.write(f"HTTP/1.1 {'200 OK' if body else '404 Not Found'}\r\n{headers}\r\n\r\n{body}".encode())
 
     def _render(self, target: str) -> str:
-        url, now_s = urlsplit(target), wall_s()
+        url = urlsplit(target)
+        now_s = wall_s()
         if url.path not in self._by_path:
             return json.dumps(_DISCOVERY) if url.path == _PREFIX else ""
         selector = parse_qs(url.query).get("labelSelector")

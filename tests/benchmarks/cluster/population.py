@@ -19,7 +19,8 @@ from tests.support.cluster.namespaces import create_service_account
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 PODS_PER_HPA = 5
-_NAMESPACE, _NAME = "team-zzzzzz-prod", "app-zzzzzz"
+_NAMESPACE = "team-zzzzzz-prod"
+_NAME = "app-zzzzzz"
 _POD = f"{_NAME}-z"
 _TRANSACTION_SIZE = 100
 

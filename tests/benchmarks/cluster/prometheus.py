@@ -35,7 +35,8 @@ from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE
 from tests.support.cluster.server_process import ServerProcess, reserve_port, run_process
 from tests.support.cluster.waiting import wait_until
 
-_BASE, _CYCLE_S = 100_000, 6_000
+_BASE = 100_000
+_CYCLE_S = 6_000
 _ENCODE_TIME = f" * 0 + {_BASE} + time() % {_CYCLE_S}"
 _RULES = f"""\
 rules:
@@ -131,7 +132,8 @@ async def _annotate_hpas(plane: ControlPlane, apps: list[App], url: str) -> None
 
 async def measure(testbed: PrometheusTestbed, case: Case, periods: int) -> PrometheusResult:
     """Warm up a case and measure it for `periods` sync periods. Only the built-in controller uses an adapter."""
-    plane, prometheus = testbed.plane, testbed.prometheus
+    plane = testbed.plane
+    prometheus = testbed.prometheus
     position = plane.audit_log.position()
     processes = {"Prometheus": prometheus.process, "API server": plane.api_server, "etcd": plane.etcd}
     # The data age needs a status update from every sync.
@@ -215,7 +217,8 @@ def render_results(results: dict[str, PrometheusResult]) -> str:
         if not {case.name, baseline.name} <= results.keys():
             targets.append((label, "–", "–", "not measured"))
             continue
-        value, limit = getattr(results[case.name], field), factor * getattr(results[baseline.name], field)
+        value = getattr(results[case.name], field)
+        limit = factor * getattr(results[baseline.name], field)
         is_met = math.isfinite(value) and value <= limit
         basis = f"{factor:.2g} × {baseline.name}"
         targets.append((label, f"{limit:.3f} ({basis})", f"{value:.3f}", "yes" if is_met else "**no**"))

@@ -110,11 +110,13 @@ def _check_targets(suite: str, results: dict[str, Result]) -> Iterator[tuple[str
         if not {case.name, BUILT_IN.name} <= results.keys():
             yield case.name, label, "–", "–", "not measured"
             continue
-        value, limit = getattr(results[case.name], field), factor * getattr(results[BUILT_IN.name], baseline)
+        value = getattr(results[case.name], field)
+        limit = factor * getattr(results[BUILT_IN.name], baseline)
         basis = f"{factor:.3g} × {'period' if baseline == 'period_s' else 'built-in'}"
         is_met = math.isfinite(value) and value <= limit
         if field == "status_writes_per_sync":
-            is_met, basis = math.isclose(value, limit, rel_tol=_EQUAL_WITHIN), f"built-in ± {_EQUAL_WITHIN:.0%}"
+            is_met = math.isclose(value, limit, rel_tol=_EQUAL_WITHIN)
+            basis = f"built-in ± {_EQUAL_WITHIN:.0%}"
         yield (
             case.name,
             label,

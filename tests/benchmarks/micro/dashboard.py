@@ -25,7 +25,8 @@ VIEWS = {
 
 async def measure_sync_s(cluster: StubCluster, count: int) -> float:
     """Wait for at least `count` syncs and return the CPU time per sync."""
-    start_s, done = time.process_time(), 0
+    start_s = time.process_time()
+    done = 0
     while done < count:
         cluster.syncs.clear()
         await asyncio.sleep(0.2)

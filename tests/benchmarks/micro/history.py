@@ -80,7 +80,9 @@ def report(label: str, log: SyncLog, keys: list[str]) -> int:
 
 
 def main(hpas: int) -> int:
-    rng, log, cpu_s = random.Random(1), SyncLog(capacity_bytes=CAPACITY_BYTES * hpas // HPAS), 0.0  # noqa: S311
+    rng = random.Random(1)  # noqa: S311
+    log = SyncLog(capacity_bytes=CAPACITY_BYTES * hpas // HPAS)
+    cpu_s = 0.0
     keys = [f"team-{number % 100}/service-{number}" for number in range(hpas)]
     replicas = {key: rng.randint(2, 12) for key in keys}
     for round_number in range(RESCALES):
@@ -95,7 +97,8 @@ def main(hpas: int) -> int:
     sys.stdout.write(f"logging a rescale: {1000 * cpu_s / RESCALES / hpas:.2f} ms of CPU\n")
     report("after the rescales", log, keys)
     for number in range(5 * hpas):
-        key, error = f"flood/hpa-{number % (hpas // 3)}", rng.randbytes(450).hex()
+        key = f"flood/hpa-{number % (hpas // 3)}"
+        error = rng.randbytes(450).hex()
         log(make_sync(rng, key, rng.randint(2, 12), RESCALES * 600 + number, rescales=True, error=error))
     return int(report(f"after {5 * hpas:,} rescales in another namespace", log, keys) < RESCALES)
 

@@ -41,7 +41,8 @@ def load_trace(path: Path) -> Demand:
 
 def run_floor(model: WorkloadModel, *, has_history: bool) -> Score:
     """Score the second week with the real algorithm. The history is what the stock HPA's pods used in the first."""
-    begin_ns, builder = WEEK_NS - WARM_UP_NS, SummaryBuilder()
+    begin_ns = WEEK_NS - WARM_UP_NS
+    builder = SummaryBuilder()
     simulation = Simulation(PREDICTIVE, model, model.initial_replicas(PREDICTIVE, begin_ns))
     if simulation.forecaster is not None and has_history:
         first_week = StockModel(model, 0, 0, begin_ns)

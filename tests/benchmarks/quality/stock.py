@@ -9,7 +9,8 @@ from typing import NamedTuple
 from controller.util.timestamps import NANOSECONDS
 from tests.support.simulation.model import WorkloadModel
 
-REPLICAS_MIN, REPLICAS_MAX = 2, 200
+REPLICAS_MIN = 2
+REPLICAS_MAX = 200
 UNSERVED_MIN = 1e-4
 
 
@@ -23,14 +24,17 @@ class StockModel:
     """Scores the syncs from `scored_ns` to `end_ns`, after a warm-up from `begin_ns`. A pod serves one core."""
 
     def __init__(self, model: WorkloadModel, begin_ns: int, scored_ns: int, end_ns: int) -> None:
-        curve, scale, self._period_ns = model.loads["cpu"].curve, model.loads["cpu"].scale, model.sync_period_ns
+        curve = model.loads["cpu"].curve
+        scale = model.loads["cpu"].scale
+        self._period_ns = model.sync_period_ns
         times_ns = range(begin_ns, end_ns, self._period_ns)
         self._demand = [curve.mean(t_ns, t_ns + self._period_ns) * scale for t_ns in times_ns]
         self._measured = [curve.mean(t_ns - model.resolution_ns, t_ns) * scale for t_ns in times_ns]
         self._syncs: list[tuple[float, int, int]] = []
         self._start_up_cores = min(model.start_up_usage * model.loads["cpu"].target, 1)
         self._first = (scored_ns - begin_ns) // self._period_ns
-        self._start_up, self._resolution = model.start_up_ns // self._period_ns, model.resolution_ns // self._period_ns
+        self._start_up = model.start_up_ns // self._period_ns
+        self._resolution = model.resolution_ns // self._period_ns
 
     def list_usage(self) -> Iterator[list[float]]:
         """Yield the CPU usage of each pod, oldest pod first, at each sync of the last call of `score`."""
@@ -44,17 +48,26 @@ class StockModel:
         warmed = deque([replicas], maxlen=self._start_up + self._resolution)
         window = deque([replicas], maxlen=window_s * NANOSECONDS // self._period_ns)
         self._syncs = []
-        cost, lost, rescales, sampled, warm, percent = 0, 0.0, 0, 0, 0, 0.0
+        cost = 0
+        lost = 0.0
+        rescales = 0
+        sampled = 0
+        warm = 0
+        percent = 0.0
         for sync, (demand, measured) in enumerate(zip(self._demand, self._measured, strict=True)):
             ready = min(started)
             if sync % self._resolution == 0:
-                sampled, warm, percent = replicas, min(warmed), math.floor(min(measured / ready, 1) * 1000 + 1e-6) / 10
+                sampled = replicas
+                warm = min(warmed)
+                percent = math.floor(min(measured / ready, 1) * 1000 + 1e-6) / 10
             self._syncs.append((min(measured / ready, 1), ready, replicas))
-            sampled, warm = min(sampled, replicas), min(warm, replicas)
+            sampled = min(sampled, replicas)
+            warm = min(warm, replicas)
             window.append(_propose(percent, target, replicas, warm, replicas - sampled))
             desired = max(min(max(window), max(2 * replicas, 4), REPLICAS_MAX), REPLICAS_MIN)
             if sync >= self._first:
-                cost, rescales = cost + desired, rescales + (desired != replicas)
+                cost = cost + desired
+                rescales = rescales + (desired != replicas)
                 lost += max(demand - min(ready, desired), 0)
             replicas = desired
             started.append(replicas)

@@ -111,7 +111,8 @@ def _draw_similar(value: Any, rng: random.Random) -> Any:
 
 
 def _selector(rng: random.Random) -> Json:
-    keys, values = ["app", "x/y", "-bad", "a b", ""], ["web", "", "bad value", "-x", "x" * 64]
+    keys = ["app", "x/y", "-bad", "a b", ""]
+    values = ["web", "", "bad value", "-x", "x" * 64]
     drawn: Json = {}
     if rng.random() < 0.5:
         drawn["matchLabels"] = {rng.choice(keys): rng.choice(values)}
@@ -154,7 +155,8 @@ def _capitalize_keys(tree: Any, rng: random.Random) -> Any:
 def _convert_to_v1(metric: Json) -> Json:
     """Convert a v2 MetricSpec to its form in the v1 annotation."""
     [(source, described)] = [(key, item) for key, item in metric.items() if key != "type"]
-    target, named = described.get("target", {}), described.get("metric", {})
+    target = described.get("target", {})
+    named = described.get("metric", {})
     generated = {key: item for key, item in described.items() if key in ("name", "container")}
     if named:
         generated["metricName"] = named.get("name")

@@ -54,7 +54,8 @@ def load_lines(path: Path) -> list[Json]:
 
 def run_controller(worlds: Iterable[Sequence[Json]], directory: Path, release: str = DEFAULT_VERSION) -> Path:
     """Run upstream's controller on recordings without outcomes, and return the directory of completed recordings."""
-    source, recordings = directory / "worlds", directory / "recordings"
+    source = directory / "worlds"
+    recordings = directory / "recordings"
     source.mkdir()
     recordings.mkdir()
     for lines in worlds:
@@ -96,7 +97,8 @@ def diff_admission(manifest: Json, upstream: Json) -> str | None:
 
 
 def _run_lines(test: str, input_flag: str, inputs: Iterable[Json], output_flag: str, directory: Path) -> Iterator[Json]:
-    source, responses = directory / f"{input_flag}.jsonl", directory / f"{output_flag}.jsonl"
+    source = directory / f"{input_flag}.jsonl"
+    responses = directory / f"{output_flag}.jsonl"
     source.write_text("".join(json.dumps(item) + "\n" for item in inputs))
     _run(test, f"-{input_flag}={source}", f"-{output_flag}={responses}")
     return (json.loads(line) for line in responses.read_text().splitlines())

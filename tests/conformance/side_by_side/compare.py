@@ -42,7 +42,8 @@ def compare(reference: Recording, other: Recording) -> list[Difference]:
     """Return all differences. A missing scenario or step is reported under the field name `step`."""
     found: list[Difference] = []
     for scenario in [*reference, *(name for name in other if name not in reference)]:
-        before, after = reference.get(scenario, ()), other.get(scenario, ())
+        before = reference.get(scenario, ())
+        after = other.get(scenario, ())
         for index in range(max(len(before), len(after))):
             left = before[index] if index < len(before) else None
             right = after[index] if index < len(after) else None

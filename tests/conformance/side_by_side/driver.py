@@ -102,7 +102,8 @@ class ScenarioDriver:
             await self._request(action)
 
     def _set(self, action: model.Action) -> None:
-        namespace, server = self._namespace, self._server
+        namespace = self._namespace
+        server = self._server
         match action:
             case model.Usage():
                 self._usages[action.container, action.resource] = action
@@ -222,7 +223,8 @@ class ScenarioDriver:
 
     def _publish(self) -> None:
         """Publish samples for the current pods and remove the samples of deleted pods."""
-        values, namespace = self._server.values, self._namespace
+        values = self._server.values
+        namespace = self._namespace
         containers: dict[str, dict[str, dict[str, str]]] = {}
         for (container, resource), usage in self._usages.items():
             names = [*self._pods, *(f"absent-{index}" for index in range(usage.extra_samples))]
@@ -256,9 +258,12 @@ class ScenarioDriver:
         await asyncio.sleep((step.hold_periods + 0.5 - _QUIET_PERIODS) * PERIOD_S)
         while True:
             seen = await self._observe()
-            now, reads = clock(), self._server.request_counts[self._namespace]
+            now = clock()
+            reads = self._server.request_counts[self._namespace]
             if seen != last:
-                last, changed, reads_changed = seen, now, reads
+                last = seen
+                changed = now
+                reads_changed = reads
             held = now - started_s >= (step.hold_periods + 0.5) * PERIOD_S
             if reads > reads_before:
                 held = held and reads - reads_before >= step.hold_periods * reads_per_sync

@@ -134,7 +134,8 @@ async def test_shadow_reports_logic_differences_for_broken_builds(tmp_path: Path
                 group.create_task(
                     _ShadowFirstDriver(plane, shadow, plane.admin, server, namespaces[build], scenario).run()
                 )
-        undetected, values_milli = set(_EXPOSED_BY), itertools.count(20_000)
+        undetected = set(_EXPOSED_BY)
+        values_milli = itertools.count(20_000)
 
         async def has_detected_all() -> bool:
             # The shadow reports an outdated status only while the built-in controller keeps writing other statuses.

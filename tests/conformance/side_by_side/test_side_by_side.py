@@ -64,7 +64,8 @@ async def test_every_step_matches_builtin_controller(
     assert not pending, report(reference, recorded)
     assert sum(map(len, recorded.values())) == sum(len(scenario.steps) for scenario in SCENARIOS)
     assert [step.fields["observedGeneration"] for step in recorded["edited-in-flight"]] == [1, 2, 3, 4, 5]
-    findings.reference, findings.ours = dict(reference), recorded
+    findings.reference = dict(reference)
+    findings.ours = recorded
 
 
 @pytest.mark.slow

@@ -127,7 +127,8 @@ async def revoke_rule(
     plane: ControlPlane, installed: Release, section: str, rule: Mapping[str, Any]
 ) -> AsyncIterator[None]:
     """Temporarily remove a rule from the release's role."""
-    admin, namespace = plane.admin, installed.namespace
+    admin = plane.admin
+    namespace = installed.namespace
     if section != "own":
         path = f"{_RBAC}/clusterroles/{namespace}-{RELEASE}"
     else:

@@ -64,7 +64,9 @@ class Workloads:
     """Three Deployments, whose HPAs use a Pods, an Object and an External metric."""
 
     def __init__(self, plane: ControlPlane, exporter: Exporter, namespace: str) -> None:
-        self._admin, self._exporter, self._namespace = plane.admin, exporter, namespace
+        self._admin = plane.admin
+        self._exporter = exporter
+        self._namespace = namespace
         self._simulators: dict[str, WorkloadSimulator] = {}
 
     async def create(self, cleanup: AsyncExitStack, annotations: Mapping[str, str] | None = None) -> None:
@@ -87,7 +89,8 @@ class Workloads:
 
         async def has_converged() -> bool:
             pods = [pod["metadata"]["name"] for pod in await self._simulators["web"].pods()]
-            load, labels = 10 * replicas, f'namespace="{self._namespace}"'
+            load = 10 * replicas
+            labels = f'namespace="{self._namespace}"'
             self._exporter.lines = [
                 *(f'sessions{{{labels},pod="{pod}"}} {load // len(pods)}' for pod in pods),
                 f'requests{{{labels},deployment="api"}} {load}',
@@ -146,7 +149,8 @@ async def test_workloads_keep_scaling_through_migration_and_takeover(tmp_path: P
         Prometheus.start(tmp_path / "prometheus", tmp_path / "prometheus.log", exporter.configuration()) as prometheus,
         AsyncExitStack() as cleanup,
     ):
-        admin, helm = plane.admin, Helm(plane.admin_kubeconfig, tmp_path)
+        admin = plane.admin
+        helm = Helm(plane.admin_kubeconfig, tmp_path)
         namespace = await create_namespace(admin, "shop")
         workloads = Workloads(plane, exporter, namespace)
         await workloads.create(cleanup)
@@ -206,7 +210,8 @@ async def test_annotations_need_only_a_url_under_the_built_in_controller(tmp_pat
         Prometheus.start(tmp_path / "prometheus", tmp_path / "prometheus.log", exporter.configuration()) as prometheus,
         AsyncExitStack() as cleanup,
     ):
-        admin, helm = plane.admin, Helm(plane.admin_kubeconfig, tmp_path)
+        admin = plane.admin
+        helm = Helm(plane.admin_kubeconfig, tmp_path)
         namespace = await create_namespace(admin, "shop")
         workloads = Workloads(plane, exporter, namespace)
         queries = {"sessions": "sum by (pod) (sessions)", "requests": "sum(requests)", "backlog": "sum(backlog)"}

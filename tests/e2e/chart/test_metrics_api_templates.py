@@ -97,7 +97,8 @@ async def test_existing_secret_is_mounted_and_its_ca_is_registered(helm: Helm) -
 @pytest.mark.parametrize("issuer", [{}, {"kind": "ClusterIssuer", "name": "internal"}], ids=["self-signed", "issuer"])
 async def test_cert_manager_fills_the_mounted_secret_and_injects_its_ca(helm: Helm, issuer: dict[str, str]) -> None:
     manifests = await helm.template(enable(tls={"certManager": {"enabled": True, "issuerRef": issuer}}))
-    certificate, (volume,) = find(manifests, "Certificate"), pod_spec(manifests)["volumes"]
+    certificate = find(manifests, "Certificate")
+    (volume,) = pod_spec(manifests)["volumes"]
     assert certificate["spec"]["secretName"] == volume["secret"]["secretName"]
     assert certificate["spec"]["issuerRef"]["name"] == (issuer or find(manifests, "Issuer")["metadata"])["name"]
     sources = {

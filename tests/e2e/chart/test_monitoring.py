@@ -75,7 +75,8 @@ async def test_dashboard_queries_return_data(
     namespace: str,
     tmp_path: Path,
 ) -> None:
-    admin, values = control_plane.admin, metrics_server.values
+    admin = control_plane.admin
+    values = metrics_server.values
     values.set_external(namespace, "old", Series("10", timestamp=LONG_AGO))
     values.set_external(namespace, "much", Series("1k"))
     values.set_external(namespace, "swinging", Series("40"))

@@ -77,7 +77,8 @@ async def test_pods_are_admitted_with_gke_settings_and_the_restricted_standard(
 
 
 async def test_install_upgrade_rollback_and_uninstall(control_plane: ControlPlane, helm: Helm, restricted: str) -> None:
-    admin, namespace = control_plane.admin, restricted
+    admin = control_plane.admin
+    namespace = restricted
     notes = await helm.apply("install", RELEASE, namespace, {})
     assert f"kubectl -n {namespace} get lease {RELEASE}" in notes
     assert await installed_kinds(control_plane, namespace) == BASE_KINDS | RBAC_KINDS

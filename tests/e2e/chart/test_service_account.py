@@ -81,7 +81,8 @@ async def test_default_permissions_are_sufficient_and_all_used(
 
     def set_pod_metrics(pods: Any) -> None:
         for pod in pods:
-            name, labels = pod["metadata"]["name"], pod["metadata"]["labels"]
+            name = pod["metadata"]["name"]
+            labels = pod["metadata"]["labels"]
             values.set_pod(namespace, name, PodUsage({"app": {"cpu": f"{400 // len(pods)}m"}}, labels))
             values.set_custom(pod_object(namespace, name, labels), "requests", Series(f"{40 // len(pods)}"))
 
@@ -259,7 +260,8 @@ async def test_shadow_mode_needs_only_read_permissions(
 async def test_secure_metrics_require_an_authorized_token(
     control_plane: ControlPlane, helm: Helm, tmp_path: Path
 ) -> None:
-    admin, files = control_plane.admin, control_plane.files
+    admin = control_plane.admin
+    files = control_plane.files
     values = {"metrics": {"secure": True, "tlsSecretName": "metrics"}}
     async with install_release(control_plane, helm, values) as release:
         name = f"{RELEASE}.{release.namespace}.svc"

@@ -24,7 +24,8 @@ async def test_workload_at_zero_is_taken_over_woken_and_handed_back(tmp_path: Pa
         ) as plane,
         MetricsServer.start(plane.files) as metrics,
     ):
-        admin, built_in = plane.admin, plane.controller_manager
+        admin = plane.admin
+        built_in = plane.controller_manager
         assert built_in is not None
         assert (await admin.get("/version"))["minor"] == "37"
         await register_metrics_apis(admin, metrics.port, plane.files.authority)
@@ -36,7 +37,8 @@ async def test_workload_at_zero_is_taken_over_woken_and_handed_back(tmp_path: Pa
             metrics.values.set_external(namespace, "queue", Series(str(10 * replicas)))
 
             async def has_converged() -> bool:
-                hpa, target = await admin.get(hpa_path), await admin.get(DEPLOYMENT.path(namespace, "worker"))
+                hpa = await admin.get(hpa_path)
+                target = await admin.get(DEPLOYMENT.path(namespace, "worker"))
                 is_at_zero = autoscalers.conditions(hpa).get("ScaledToZero", ("", ""))[0] == "True"
                 return bool(
                     target["spec"]["replicas"] == hpa["status"].get("currentReplicas", 0) == replicas
@@ -47,10 +49,8 @@ async def test_workload_at_zero_is_taken_over_woken_and_handed_back(tmp_path: Pa
             await wait_until(has_converged, f"the workload to have {replicas} replicas", timeout_s=120.0)
 
         await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("worker", 1))
-        reference, metric = (
-            autoscalers.reference(DEPLOYMENT, "worker"),
-            autoscalers.external("queue", averageValue="10"),
-        )
+        reference = autoscalers.reference(DEPLOYMENT, "worker")
+        metric = autoscalers.external("queue", averageValue="10")
         await admin.create(autoscalers.path(namespace), autoscalers.manifest("worker", reference, [metric], minimum=0))
         async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "worker"):
             await scale_by_load(0)

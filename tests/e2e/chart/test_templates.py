@@ -165,7 +165,8 @@ async def test_prometheus_credential_flags_point_into_the_secret(
 ) -> None:
     manifests = await helm.template({"prometheus": PROMETHEUS | values})
     pod = pod_spec(manifests)
-    (volume,), (mount,) = pod["volumes"], pod["containers"][0]["volumeMounts"]
+    (volume,) = pod["volumes"]
+    (mount,) = pod["containers"][0]["volumeMounts"]
     assert volume["name"] == mount["name"]
     flags = " ".join(check_flags(manifests)).replace(mount["mountPath"], volume["secret"]["secretName"])
     assert dict(re.findall(r"--prometheus-(\S+)-file=(\S+)", flags)) == files
@@ -330,7 +331,8 @@ async def test_each_shard_gets_a_deployment_a_budget_and_permissions(helm: Helm)
     allowed = {name for rule in find(manifests, "Role")["rules"] for name in rule.get("resourceNames", ())}
     assert len({deployment["metadata"]["name"] for deployment in deployments}) == 3
     for index, (deployment, budget) in enumerate(zip(deployments, budgets, strict=True)):
-        options, selector = parse_options([deployment]), deployment["spec"]["selector"]
+        options = parse_options([deployment])
+        selector = deployment["spec"]["selector"]
         assert (options.shard, options.status_update_budget, options.min_sync_period_s) == (Shard(index, 3), 120, 1)
         lease = Shard(index, 3).get_lease_name(options.lease_name)
         assert {options.lease_name, lease} <= allowed

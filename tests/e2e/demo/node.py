@@ -36,7 +36,10 @@ class ProcessNode:
     """A node that has two images: `image` runs this checkout, and Prometheus's image runs the Prometheus binary."""
 
     def __init__(self, plane: ControlPlane, namespace: str, image: str) -> None:
-        self._plane, self._admin, self._namespace, self._image = plane, plane.admin, namespace, image
+        self._plane = plane
+        self._admin = plane.admin
+        self._namespace = namespace
+        self._image = image
         self._prefix = f"/api/v1/namespaces/{namespace}"
         # A random subnet keeps the fixed ports of parallel test runs apart.
         subnet = f"127.{1 + secrets.randbelow(250)}.{secrets.randbelow(256)}"
@@ -93,7 +96,8 @@ class ProcessNode:
                 await self._admin.patch(path, {"metadata": {"annotations": {READY: None}}})
 
     async def _build_process(self, pod: Any, address: str) -> ServerProcess:
-        name, [container] = pod["metadata"]["name"], pod["spec"]["containers"]
+        name = pod["metadata"]["name"]
+        [container] = pod["spec"]["containers"]
         token = await self._plane.service_account_token(self._namespace, pod["spec"]["serviceAccountName"])
         kubeconfig = self._plane.kubeconfig(token)
         mounts = await self._mount_volumes(pod)
@@ -118,9 +122,11 @@ class ProcessNode:
 
     async def _mount_volumes(self, pod: Any) -> dict[str, Path]:
         """Write the pod's ConfigMaps and Secrets to directories, and return the directory for each mount path."""
-        volumes, directories = {volume["name"]: volume for volume in pod["spec"].get("volumes", ())}, {}
+        volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes", ())}
+        directories = {}
         for mount in pod["spec"]["containers"][0].get("volumeMounts", ()):
-            volume, files = volumes[mount["name"]], {}
+            volume = volumes[mount["name"]]
+            files = {}
             if "configMap" in volume:
                 files = (await self._admin.get(f"{self._prefix}/configmaps/{volume['configMap']['name']}"))["data"]
             elif "secret" in volume:
@@ -136,7 +142,8 @@ class ProcessNode:
     async def _serve(self, name: str) -> str:
         """Return the address of a proxy that balances a Service's connections over its ready pods."""
         if name not in self._service_addresses:
-            spec, address = (await self._admin.get(f"{self._prefix}/services/{name}"))["spec"], next(self._addresses)
+            spec = (await self._admin.get(f"{self._prefix}/services/{name}"))["spec"]
+            address = next(self._addresses)
             server = await asyncio.start_server(partial(self._proxy, spec), address, spec["ports"][0]["port"])
             self._cleanup.callback(server.close)
             self._service_addresses[name] = address

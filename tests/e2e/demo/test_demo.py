@@ -36,8 +36,10 @@ class Terminal:
     """Runs make with the real kubectl and Helm, and with a kubeconfig whose context has a given name."""
 
     def __init__(self, plane: ControlPlane, directory: Path, context: str, helm_major: int = 4) -> None:
-        programs, kubeconfig = directory / "bin", directory / "kubeconfig"
-        self._programs, self._log = programs, directory / "commands.log"
+        programs = directory / "bin"
+        kubeconfig = directory / "kubeconfig"
+        self._programs = programs
+        self._log = directory / "commands.log"
         programs.mkdir()
         (programs / "kubectl").symlink_to(find_program("kubectl"))
         (programs / "helm").symlink_to(find_helm(helm_major))
@@ -142,7 +144,8 @@ async def test_make_kind_scales_with_hpa_controller(tmp_path: Path) -> None:
 async def test_make_demo_serves_metric_to_built_in_controller_and_leaves_nothing(tmp_path: Path) -> None:
     image = "registry.example:5000/team/hpa-controller:1"
     async with start_cluster(tmp_path, BUILT_IN, image) as plane:
-        terminal, before = Terminal(plane, tmp_path, "staging", helm_major=3), await list_objects(plane)
+        terminal = Terminal(plane, tmp_path, "staging", helm_major=3)
+        before = await list_objects(plane)
         # An earlier run left a cluster-scoped object behind, because its namespace was deleted by hand.
         await plane.admin.create(CLUSTER_ROLES, {"metadata": build_metadata("hpa-demo-hpa-controller", NAMESPACE)})
         result = await terminal.make("demo", f"IMAGE={image}", "DEMO=--detection-timeout-s=120", answer="y\n")

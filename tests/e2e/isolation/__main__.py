@@ -45,7 +45,8 @@ MEMORY_MAX_MIB: Final = quantity.milli(VALUES["resources"]["limits"]["memory"]) 
 ATTACKS: Final = (*CLIENT_ATTACKS, *EXPORTER_ATTACKS)
 
 _HEALTHY: Final = "healthy"
-_HEALTHY_HPAS, _HOSTILE_HPAS = 5, 30
+_HEALTHY_HPAS = 5
+_HOSTILE_HPAS = 30
 _RELIST_S: Final = 10
 """Shortened like the sync period, so that the controller sees the hostile series within a round."""
 
@@ -85,14 +86,17 @@ class Cluster:
 
     async def run_round(self, attacks: Sequence[str], random: Random, replicas: int, duration_s: float) -> Round:
         """Attack for `duration_s`. After half of that time, change the load to `replicas` pods."""
-        result, controller, scrapes = Round(attacks), self.controller, self.hostile.scrapes
+        result = Round(attacks)
+        controller = self.controller
+        scrapes = self.hostile.scrapes
         exporters = [EXPORTER_ATTACKS[name] for name in attacks if name in EXPORTER_ATTACKS]
         self.hostile.lines = [line for export in exporters for line in export(random)]
         ports = [*(controller.address(path).rpartition(":")[2] for path in ("/livez", "/metrics")), str(self.api_port)]
         names = ",".join(name for name in attacks if name in CLIENT_ATTACKS)
         command = [sys.executable, "-m", "tests.e2e.isolation.clients", str(random.random()), names, *ports]
         clients = ServerProcess("clients", command, self.plane.files.logs / "clients.log", {"PYTHONPATH": str(ROOT)})
-        process, start_s = Path(f"/proc/{controller.process.pid}"), time.monotonic()
+        process = Path(f"/proc/{controller.process.pid}")
+        start_s = time.monotonic()
         (process / "clear_refs").write_text("5")  # Resets the peak resident size.
         try:
             if names:
@@ -165,7 +169,8 @@ async def _create_hpas(plane: ControlPlane) -> None:
 
 async def _render_flags(plane: ControlPlane, checkout: Path, prometheus_url: str, port: int) -> list[str]:
     """Render the chart, write the pod's volumes to files, and return the pod's flags for those files."""
-    directory, chart = plane.files.state, checkout / "charts" / "hpa-controller"
+    directory = plane.files.state
+    chart = checkout / "charts" / "hpa-controller"
     values = {
         "prometheus": {"url": prometheus_url},
         "rules": {"default": True, "external": [_WIDE_RULE]},
@@ -193,7 +198,8 @@ async def start_cluster(directory: Path, checkout: Path) -> AsyncIterator[Cluste
     async with AsyncExitStack() as stack:
         enter = stack.enter_async_context
         plane = await enter(ControlPlane.start(directory))
-        healthy, hostile = await enter(Exporter.serving()), await enter(Exporter.serving())
+        healthy = await enter(Exporter.serving())
+        hostile = await enter(Exporter.serving())
         healthy.lines = [_format_load(2)]
         job = (
             "- {job_name: hostile, honor_labels: true, scrape_interval: 5s, scrape_timeout: 5s,\n"
@@ -230,7 +236,8 @@ def generate_rounds(random: Random, mixed: int) -> Iterator[Sequence[str]]:
 
 
 async def _run(args: argparse.Namespace) -> int:
-    directory, random = Path(tempfile.mkdtemp(prefix="hpa-controller-isolation-")), Random(args.seed)  # noqa: S311
+    directory = Path(tempfile.mkdtemp(prefix="hpa-controller-isolation-"))
+    random = Random(args.seed)  # noqa: S311
     sys.stdout.write(f"logs: {directory / 'logs'}\n")
     rounds = [text.split("+") for text in args.attacks] or list(generate_rounds(random, args.mixed))
     failures = 0

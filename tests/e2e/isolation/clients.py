@@ -80,8 +80,10 @@ async def _repeat(attack: ClientAttack, random: Random, source: str, port: int, 
 
 
 async def _attack(seed: str, names: str, *ports: str) -> None:
-    random, context = Random(seed), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # noqa: S311
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    random = Random(seed)  # noqa: S311
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     sources = [f"127.0.1.{number + 1}" for number in range(random.choice((1, 3, 20)))]
     async with asyncio.TaskGroup() as group:
         for attack in map(CLIENT_ATTACKS.__getitem__, names.split(",")):

@@ -56,7 +56,8 @@ async def start_our_cluster(directory: Path, user: str) -> AsyncIterator[KedaClu
 
 @asynccontextmanager
 async def _cluster(directory: Path, controllers: Sequence[str], user: str) -> AsyncIterator[KedaCluster]:
-    plane_directory, stored = directory / "plane", directory / "prometheus"
+    plane_directory = directory / "plane"
+    stored = directory / "prometheus"
     plane_directory.mkdir()
     stored.mkdir()
     started = ControlPlane.start(plane_directory, controllers=controllers, controller_manager_flags=FLAGS)

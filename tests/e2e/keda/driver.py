@@ -135,7 +135,8 @@ class ScenarioDriver:
             seen = await self._observe(step)
             now = clock()
             if seen != last:
-                last, changed = seen, now
+                last = seen
+                changed = now
             at_rest = now - changed >= _QUIET_S
             if (at_rest and _has_reached(seen, step)) or now - started_s >= step.timeout_s:
                 return Observation(step.name, last)

@@ -157,7 +157,8 @@ async def test_controller_that_never_pauses_is_detected(results: Results) -> Non
     async with ControllerProcess.start(cluster.plane, "broken", *FLAGS, program=BROKEN, environment=ENVIRONMENT):
         (recording,), failures = await run_scenarios((cluster,), (scenario,), "never-paused")
     assert any(f": {scenario.name} / {first.name}: not 0 replicas" in line for line in failures)
-    shown, expected = recording[scenario.name][0], results.builtin[scenario.name][0]
+    shown = recording[scenario.name][0]
+    expected = results.builtin[scenario.name][0]
     differing = {item.field for item in compare({scenario.name: [expected]}, {scenario.name: [shown]})}
     assert {"conditions", "ScaledObject conditions"} <= differing
 

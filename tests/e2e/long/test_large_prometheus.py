@@ -24,7 +24,9 @@ from tests.support.cluster.workload_kinds import DEPLOYMENT
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-NAMES, SERIES_PER_NAME, SERIES_OF_ONE_NAME = 30_000, 15, 150_000
+NAMES = 30_000
+SERIES_PER_NAME = 15
+SERIES_OF_ONE_NAME = 150_000
 GROWTH_MIB_MAX = 40
 CUSTOM = "/apis/custom.metrics.k8s.io/v1beta2"
 
@@ -51,7 +53,8 @@ async def test_memory_and_other_namespaces_do_not_depend_on_the_size_of_promethe
         Exporter.serving() as app,
         Exporter.serving() as hostile,
     ):
-        admin, namespace = plane.admin, await create_namespace(plane.admin, "shop")
+        admin = plane.admin
+        namespace = await create_namespace(plane.admin, "shop")
         hostile.lines = ["\n".join(_build_hostile_series())]
         configuration = app.configuration() + (
             "- {job_name: hostile, honor_labels: true, scrape_interval: 40s, scrape_timeout: 40s, "
@@ -83,7 +86,8 @@ async def test_memory_and_other_namespaces_do_not_depend_on_the_size_of_promethe
             async with ControllerProcess.start(plane, "large", *flags, kubeconfig=kubeconfig) as controller:
                 before_mib = _read_peak_mib(controller.process.pid)
                 await register_metrics_apis(admin, port, plane.files.authority, METRICS_VERSIONS[1:3])
-                reference, metric = autoscalers.reference(DEPLOYMENT, "web"), autoscalers.pods("rps", averageValue="10")
+                reference = autoscalers.reference(DEPLOYMENT, "web")
+                metric = autoscalers.pods("rps", averageValue="10")
                 await admin.create(autoscalers.path(namespace), autoscalers.manifest("web", reference, [metric]))
                 await workload.wait_for_replicas(4)
 

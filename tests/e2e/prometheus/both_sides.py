@@ -54,7 +54,8 @@ async def adapter_custom(
     query = {"metricLabelSelector": metric_selector} if metric_selector else {}
     match resource:
         case "pods":
-            path, query = f"{prefix}/pods/*/{metric}", {**query, "labelSelector": name}
+            path = f"{prefix}/pods/*/{metric}"
+            query = {**query, "labelSelector": name}
         case "namespaces":
             path = f"{prefix}/metrics/{metric}"
         case _:

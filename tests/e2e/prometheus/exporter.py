@@ -56,7 +56,8 @@ class Exporter:
     async def _handle(self, _: web.Request) -> web.Response:
         self.scrapes += 1
         now_s = asyncio.get_running_loop().time()
-        passed_s, self._counted_s = now_s - self._counted_s, now_s
+        passed_s = now_s - self._counted_s
+        self._counted_s = now_s
         before = self._counters
         self._counters = {
             name: before[name] + rate * passed_s if name in before else 0.0 for name, rate in self.rates.items()

@@ -76,11 +76,14 @@ class Run:
     """
 
     def __init__(self, plane: ControlPlane, directory: Path, stack: AsyncExitStack, *, is_built_in: bool) -> None:
-        self._plane, self._directory, self._is_built_in = plane, directory, is_built_in
+        self._plane = plane
+        self._directory = directory
+        self._is_built_in = is_built_in
         self._controller = stack.push_async_exit(AsyncExitStack())
         self._queries: Queries = {}
         self._port = 0
-        self._address, self._starts = "", 0
+        self._address = ""
+        self._starts = 0
         self.prometheus_url = ""
         self.refused: dict[str, str] = {}
 

@@ -183,7 +183,8 @@ def _export_mesh(members: list[Member]) -> Iterator[Export]:
 
 def _export_queue(*, replicas: int, is_local: bool) -> Callable[[list[Member]], Iterator[Export]]:
     def export(members: list[Member]) -> Iterator[Export]:
-        own, total = members[-2].namespace, sum(item.load for item in members[:-2])
+        own = members[-2].namespace
+        total = sum(item.load for item in members[:-2])
         for index in range(replicas):
             target = {"job": "queues", "instance": f"10.5.0.{index}:9308"}
             target |= {"namespace": own, "pod": f"exporter-{index}"} if is_local else {}
@@ -215,7 +216,8 @@ _COUNTERS = ("ingress", "traefik", "mesh")
 
 def generate_scenes(seed: int, namespaces: Sequence[str]) -> list[Scene]:
     """Return a scene for each namespace. Every layout occurs once before any occurs twice."""
-    rng, scenes = random.Random(seed), []  # noqa: S311
+    rng = random.Random(seed)  # noqa: S311
+    scenes = []
     layouts = rng.sample(list(LAYOUTS), len(LAYOUTS)) * math.ceil(len(namespaces) / len(LAYOUTS))
     for index, (namespace, layout) in enumerate(zip(namespaces, layouts, strict=False)):
         is_queue = "queue" in layout
@@ -254,7 +256,8 @@ class World:
     @classmethod
     @asynccontextmanager
     async def serving(cls, scenes: Sequence[Scene]) -> AsyncIterator[World]:
-        world, app = cls(scenes), web.Application()
+        world = cls(scenes)
+        app = web.Application()
         app.router.add_get("/targets", world._list_targets)
         app.router.add_get("/metrics", world._scrape)
         async with serving(app) as world.url:
@@ -286,7 +289,8 @@ class World:
         return web.json_response(list(groups.values()))
 
     async def _scrape(self, request: web.Request) -> web.Response:
-        scene, now_s = self._scenes[int(request.query["scene"])], asyncio.get_running_loop().time()
+        scene = self._scenes[int(request.query["scene"])]
+        now_s = asyncio.get_running_loop().time()
         target = json.loads(request.query["target"])
         lines = [f"# TYPE {scene.name} {'counter' if scene.is_counter else 'gauge'}"]
         for export in scene.list_exports():

@@ -39,7 +39,8 @@ async def serve_metrics_apis(plane: ControlPlane, rules: Path, prometheus_url: s
         f"--prometheus-rules={rules}",
         "--metrics-max-age=2h",
     )
-    manager, stop = build_manager(options, load(str(plane.admin_kubeconfig), environment={})), asyncio.Event()
+    manager = build_manager(options, load(str(plane.admin_kubeconfig), environment={}))
+    stop = asyncio.Event()
     task = asyncio.create_task(manager.run(stop))
 
     async def has_synced() -> bool:
@@ -59,7 +60,8 @@ async def compare_responses(plane: ControlPlane, namespace: str, adapter_url: st
     proxy = plane.files.front_proxy_authority.issue_client("comparing-proxy", FRONT_PROXY_NAME)
     context = create_client_context(plane.files.authority.certificate)
     context.load_cert_chain(proxy.certificate, proxy.key)
-    differences, value_count = [], 0
+    differences = []
+    value_count = 0
     async with aiohttp.ClientSession(headers=_ADMIN, connector=aiohttp.TCPConnector(ssl=context)) as session:
 
         async def get(url: str) -> Any:

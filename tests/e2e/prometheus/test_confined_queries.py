@@ -103,7 +103,8 @@ def is_equal(one: Result, other: Result) -> bool:
 
 @pytest.mark.parametrize("major_version", [2, 3])
 async def test_rewritten_queries_are_equivalent_and_confined(tmp_path: Path, major_version: int) -> None:
-    full, other = tmp_path / "full", tmp_path / "other"
+    full = tmp_path / "full"
+    other = tmp_path / "other"
     full.mkdir()
     other.mkdir()
     await make_blocks(format_samples(_NAMES), full)

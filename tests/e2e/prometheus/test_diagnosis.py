@@ -187,7 +187,9 @@ async def create_workload(plane: ControlPlane, namespace: str, name: str, metric
 
 @pytest.mark.applies_fix("prometheus-no-rule", "prometheus-no-data", "prometheus-wrong-value")
 async def test_first_finding_names_the_link_and_its_fix_restores_scaling(plane: ControlPlane, tmp_path: Path) -> None:
-    namespace, rules, file = await create_namespace(plane.admin, "shop"), build_rules(), tmp_path / "rules.yaml"
+    namespace = await create_namespace(plane.admin, "shop")
+    rules = build_rules()
+    file = tmp_path / "rules.yaml"
     queries: Queries = {}
     queries_file = tmp_path / "queries.json"
     queries_file.write_text("{}")
@@ -278,7 +280,8 @@ async def test_metrics_server_without_ready_pods_gets_a_patch(plane: ControlPlan
 
 
 async def test_adapter_metric_is_diagnosed_without_a_controller(plane: ControlPlane, tmp_path: Path) -> None:
-    namespace, file = await create_namespace(plane.admin, "adapter"), tmp_path / "rules.yaml"
+    namespace = await create_namespace(plane.admin, "adapter")
+    file = tmp_path / "rules.yaml"
     rule = {"seriesQuery": "requests", "resources": RESOURCES, "metricsQuery": SUM}
     file.write_text(yaml.safe_dump({"rules": [rule]}))
     await create_workload(plane, namespace, "web", autoscalers.pods("request", averageValue="10"))
@@ -312,7 +315,8 @@ async def test_adapter_metric_is_diagnosed_without_a_controller(plane: ControlPl
 
 
 async def test_keda_trigger_is_reviewed_and_a_dead_exporter_is_no_zero(plane: ControlPlane, tmp_path: Path) -> None:
-    namespace, admin = await create_namespace(plane.admin, "keda"), plane.admin
+    namespace = await create_namespace(plane.admin, "keda")
+    admin = plane.admin
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     spec = {"group": "keda.sh", "scope": "Namespaced", "names": {"plural": "scaledobjects", "kind": "ScaledObject"}}
     versions = [{"name": "v1alpha1", "served": True, "storage": True, "schema": schema}]

@@ -30,7 +30,8 @@ externalRules:
 
 def build_history(namespace: str) -> str:
     """Return five days with a daily peak that starts ten minutes from now, a gap, and a similarly named workload."""
-    now_s, lines = SystemClock().now().wall_ns // 10**9, []
+    now_s = SystemClock().now().wall_ns // 10**9
+    lines = []
     for name in ("container_cpu_usage_seconds_total", "requests"):
         for pod in ("web-5d9c7b-x7k2p", "web-admin-5d9c7b-x7k2p"):
             total = 0.0
@@ -47,7 +48,8 @@ def build_history(namespace: str) -> str:
 
 
 async def test_history_drives_floor(control_plane: ControlPlane, namespace: str, tmp_path: Path) -> None:
-    admin, path = control_plane.admin, autoscalers.path(namespace, "web")
+    admin = control_plane.admin
+    path = autoscalers.path(namespace, "web")
     await make_blocks(build_history(namespace), tmp_path)
     deployment = DEPLOYMENT.manifest("web", 1)
     deployment["spec"]["template"]["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "100m"}}

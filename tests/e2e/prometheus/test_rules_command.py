@@ -47,8 +47,10 @@ PODS = {  # The default rules provide these metrics.
 async def test_rules_and_explain_distinguish_causes(
     control_plane: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
-    admin, path = control_plane.admin, tmp_path / "values.yaml"
-    rules, metrics = [], [autoscalers.pods(name, averageValue="10") for name in PODS]
+    admin = control_plane.admin
+    path = tmp_path / "values.yaml"
+    rules = []
+    metrics = [autoscalers.pods(name, averageValue="10") for name in PODS]
     for name, (series, query, queue, _) in EXTERNAL.items():
         resources = {"template": "<<.Resource>>"}
         rules.append({"seriesQuery": series, "resources": resources, "name": {"as": name}, "metricsQuery": query})

@@ -126,7 +126,8 @@ async def test_scales_through_prometheus_adapter(
 ) -> None:
     """Use a separate control plane, because APIServices are cluster-scoped."""
     directory = tmp_path_factory.mktemp("through-adapter")
-    stored, rules = directory / "stored", directory / "rules.yaml"
+    stored = directory / "stored"
+    rules = directory / "rules.yaml"
     stored.mkdir()
     rules.write_text(RULES)
     (directory / "plane").mkdir()

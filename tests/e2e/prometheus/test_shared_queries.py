@@ -69,14 +69,16 @@ def generate_rule(random: Random, depth: int) -> str:
     if depth == 0:
         selector = random.choice(_SELECTORS)
         return selector if "offset" in selector or random.random() < 0.7 else f"rate({selector}[3m])"
-    left, right = generate_rule(random, depth - 1), generate_rule(random, random.randrange(depth))
+    left = generate_rule(random, depth - 1)
+    right = generate_rule(random, random.randrange(depth))
     match random.randrange(3):
         case 0:
             return f"{random.choice(('sum', 'avg', 'max', 'count', 'stddev'))} {random.choice(_GROUPINGS)} ({left})"
         case 1:
             return random.choice(_FUNCTIONS).replace("X", left).replace("Y", right)
         case _:
-            operator, matching = random.choice(("+", "/", ">", "and", "or", "unless")), random.choice(_MATCHINGS)
+            operator = random.choice(("+", "/", ">", "and", "or", "unless"))
+            matching = random.choice(_MATCHINGS)
             if matching and not operator.isalpha():
                 matching += random.choice(("", " group_left ()", " group_right ()", " group_left (peer)"))
             return f"({left}) {operator} {matching} ({right})"
@@ -84,7 +86,8 @@ def generate_rule(random: Random, depth: int) -> str:
 
 def format_samples() -> str:
     """Format ten minutes of samples as OpenMetrics. Every series has its own values and its own scrape time."""
-    random, lines = Random(0), []  # noqa: S311
+    random = Random(0)  # noqa: S311
+    lines = []
     containers = ('container="app"', 'container="sidecar"')
     for name, pods, variants in (
         ("buckets", _PODS, ('le="1"', 'le="5"', 'le="+Inf"')),
@@ -92,7 +95,8 @@ def format_samples() -> str:
         ("sparse", ("web-1", "db-0", "unwatched", ""), containers[:1]),
     ):
         for namespace, pod, variant in product(("shop", "bank"), pods, variants):
-            growth, delay_s = random.uniform(1, 6), random.randrange(30)
+            growth = random.uniform(1, 6)
+            delay_s = random.randrange(30)
             labels = f'namespace="{namespace}",pod="{pod}",peer="{_PODS[_PODS.index(pod) - 1]}",{variant}'
             labels = labels.replace('pod="",', "").replace('peer="",', "")
             lines += [f"{name}{{{labels}}} {step * growth} {_AT_S - delay_s - (20 - step) * 30}" for step in range(21)]
@@ -119,7 +123,8 @@ async def compare(server: PrometheusServer, rule: str, labels: Sequence[str]) ->
         QueryRunner(server, lambda: 0.0, 15.0, SourceSettings(share_queries=share, sample_times=times))
         for share, times in ((True, True), (False, True), (False, False))
     )
-    template, queries = Template(rule, QUERY_FIELDS), {}
+    template = Template(rule, QUERY_FIELDS)
+    queries = {}
     for pods in _WORKLOADS:
         matchers = Matchers(Scope("shop", rule_line=1))
         matchers.add_objects("pod", pods)
@@ -142,7 +147,8 @@ async def compare(server: PrometheusServer, rule: str, labels: Sequence[str]) ->
 @pytest.mark.parametrize("major_version", [2, 3])
 async def test_shared_and_separate_queries_give_the_same_readings(tmp_path: Path, major_version: int) -> None:
     await make_blocks(format_samples(), tmp_path)
-    random, covered = Random(0), Counter[str]()  # noqa: S311
+    random = Random(0)  # noqa: S311
+    covered = Counter[str]()
     async with (
         Prometheus.start(tmp_path, tmp_path / "prometheus.log", major_version=major_version) as prometheus,
         PinningProxy.start(prometheus.url, _AT_S) as proxy,

@@ -198,7 +198,8 @@ async def _custom_differences(
     selectors: Sequence[str],
 ) -> list[str]:
     names: tuple[str, ...] = {"pods": (SELECTOR,), "namespaces": (env.namespace,)}.get(resource, OBJECTS)
-    found, samples = [], 0
+    found = []
+    samples = 0
     for metric_selector in selectors:
         for name in names:
             expected = await adapter_custom(theirs, env.namespace, resource, name, metric, metric_selector)

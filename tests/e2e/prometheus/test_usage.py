@@ -45,7 +45,8 @@ async def test_scales_on_cpu_from_prometheus(
     directory = tmp_path_factory.mktemp("usage")
     rules = directory / "rules.yaml"
     rules.write_text(RULES)
-    admin, log = control_plane.admin, control_plane.files.logs / "prometheus-with-usage.log"
+    admin = control_plane.admin
+    log = control_plane.files.logs / "prometheus-with-usage.log"
     flags = ("--metrics-source=resource=prometheus", f"--prometheus-rules={rules}", "--prometheus-timeout=5s")
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2, requests={"cpu": "100m"}))
     async with (

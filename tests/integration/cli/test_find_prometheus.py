@@ -33,7 +33,9 @@ def service(name: str, namespace: str = "monitoring", port: int = 9090) -> dict[
 def prometheus(servers: Servers, cluster: FakeCluster) -> FakePrometheus:
     fake = servers.start(fake_prometheus())
     fake.series = [{"__name__": "depth"}]
-    cluster.leases, cluster.pods, cluster.ports = [], [], {9091: URL(fake.url).port or 0}
+    cluster.leases = []
+    cluster.pods = []
+    cluster.ports = {9091: URL(fake.url).port or 0}
     cluster.responses = {
         "/api": {"versions": []},
         "/apis": {"groups": []},

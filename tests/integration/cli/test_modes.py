@@ -66,7 +66,8 @@ def test_freeze_fails_if_modes_are_disabled(cluster: FakeCluster) -> None:
 
 @pytest.mark.parametrize(("command", "code"), [("freeze", 1), ("modes", 0)])
 def test_missing_controller_is_reported(cluster: FakeCluster, command: str, code: int) -> None:
-    cluster.leases, cluster.pods = [], []
+    cluster.leases = []
+    cluster.pods = []
     run_cli(command, "--all", "--lease-namespace=kube-system", cluster.flag()).assert_error(code, "may have no effect")
 
 

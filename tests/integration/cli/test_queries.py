@@ -90,7 +90,8 @@ def test_top_reports_empty_namespace(cluster: FakeCluster) -> None:
 
 def test_shadow_filters_comparisons(cluster: FakeCluster, controller: FakeController) -> None:
     cluster.responses["/namespaces/sho"] = {}
-    time, fields = "1970-01-01T00:00:00.000Z", (FieldDifference("desiredReplicas", "3", "2"),)
+    time = "1970-01-01T00:00:00.000Z"
+    fields = (FieldDifference("desiredReplicas", "3", "2"),)
     difference = Difference("shop/web", "kcm", time, "same input", "logic", fields, "their reason", "our reason")
     controller.shadow.latest.append(difference)
     for key in ("shop/web", "mail/web"):

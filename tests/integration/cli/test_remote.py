@@ -15,7 +15,8 @@ from tests.support.introspection import FakeController, Handler, make_hpa, make_
 
 LONG_NAME = "a" * 62 + "-x2x4z"
 # The local clock must not decide which Lease is current, so both times are in the past.
-EARLIER, LATER = "2020-01-01T00:00:00.000000Z", "2020-01-01T00:00:16.000000Z"
+EARLIER = "2020-01-01T00:00:00.000000Z"
+LATER = "2020-01-01T00:00:16.000000Z"
 TERMINATING = pod() | {"metadata": {"name": "a", "namespace": "kube-system", "deletionTimestamp": LATER}}
 
 
@@ -47,7 +48,8 @@ TERMINATING = pod() | {"metadata": {"name": "a", "namespace": "kube-system", "de
     ],
 )
 def test_leader_pod_is_found(cluster: FakeCluster, leases: list[Any], pods: list[Any], expected: str) -> None:
-    cluster.leases, cluster.pods = leases, pods
+    cluster.leases = leases
+    cluster.pods = pods
     assert run_cli("top", cluster.flag()).code == 0
     assert cluster.forwarded[0].path.endswith(f"/kube-system/pods/{expected}/portforward")
 
@@ -67,7 +69,8 @@ def test_leader_pod_is_found(cluster: FakeCluster, leases: list[Any], pods: list
 def test_unreachable_leader_falls_back_with_reason(
     cluster: FakeCluster, leases: list[Any], pods: list[Any], error: str
 ) -> None:
-    cluster.leases, cluster.pods = leases, pods
+    cluster.leases = leases
+    cluster.pods = pods
     cluster.responses["/horizontalpodautoscalers"] = {"metadata": {}}
     result = run_cli("top", cluster.flag())
     assert result.code == 0
@@ -92,7 +95,8 @@ def test_objects_of_tenant_change_nothing(
 
 
 def test_freeze_fails_if_only_an_expired_lease_is_left(cluster: FakeCluster) -> None:
-    cluster.leases, cluster.pods = [lease(renewed=EARLIER)], []
+    cluster.leases = [lease(renewed=EARLIER)]
+    cluster.pods = []
     cluster.leases[0]["metadata"]["annotations"] = {MODES_ANNOTATION: "hpa-controller-modes"}
     result = run_cli("freeze", "--all", cluster.flag())
     assert (result.code, cluster.modes["mode"]) == (1, "freeze")
@@ -165,7 +169,8 @@ def test_explain_waits_for_first_sync_of_new_leader(
     servers: Servers, monkeypatch: pytest.MonkeyPatch, failures: int, code: int
 ) -> None:
     monkeypatch.setattr(request, "WATCH_PERIOD_S", 0)
-    controller, attempts = FakeController(), iter(range(100))
+    controller = FakeController()
+    attempts = iter(range(100))
     controller.hpas["shop/new"] = make_hpa("shop/new")
     explain = controller.routes()[PATH]
 

@@ -22,11 +22,15 @@ NAMESPACES = {find_shard(f"{letter}-team", 2): f"{letter}-team" for letter in "a
 
 @pytest.fixture(autouse=True)
 def shards(cluster: FakeCluster, servers: Servers) -> None:
-    cluster.leases, cluster.pods = [lease("total-shards=2")], []
+    cluster.leases = [lease("total-shards=2")]
+    cluster.pods = []
     for index in range(2):
-        controller, key, port = FakeController(), f"{NAMESPACES[index]}/web", 9000 + index
+        controller = FakeController()
+        key = f"{NAMESPACES[index]}/web"
+        port = 9000 + index
         controller.hpas.clear()
-        controller.hpas[key], controller.yielded[key] = make_hpa(key), "kube-controller-manager"
+        controller.hpas[key] = make_hpa(key)
+        controller.yielded[key] = "kube-controller-manager"
         controller.observe(make_sync(key=key))
         cluster.ports[port] = servers.start(listen(controller.routes()))
         flags = (f"--shard={index}", "--total-shards=2", f"--introspection-bind-address=:{port}")
@@ -53,7 +57,8 @@ def test_namespaced_request_goes_to_its_shard(cluster: FakeCluster, command: str
 
 def test_shard_without_leader_is_reported(cluster: FakeCluster) -> None:
     cluster.leases.pop()
-    top, shadow = run_cli("top", "-A", cluster.flag()), run_cli("shadow", cluster.flag())
+    top = run_cli("top", "-A", cluster.flag())
+    shadow = run_cli("shadow", cluster.flag())
     assert NAMESPACES[0] in top.output
     assert "cannot reach shard 1" in top.errors + top.output
     assert shadow.code != 0
@@ -75,7 +80,8 @@ def test_freeze_fails_after_all_shards_have_stopped(cluster: FakeCluster) -> Non
     cluster.leases[0]["metadata"]["annotations"] = {MODES_ANNOTATION: "hpa-controller-modes"}
     cluster.leases[1]["spec"]["holderIdentity"] = ""
     assert run_cli("freeze", "--all", cluster.flag()).code == 0
-    cluster.leases[2]["spec"]["holderIdentity"], cluster.pods = "", []
+    cluster.leases[2]["spec"]["holderIdentity"] = ""
+    cluster.pods = []
     result = run_cli("freeze", "--all", cluster.flag())
     assert result.code != 0
     assert "found no running controller" in result.errors

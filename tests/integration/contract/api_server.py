@@ -57,7 +57,8 @@ async def server_under_test() -> AsyncIterator[Server]:
 
 def _tls() -> ssl.SSLContext | bool:
     authority = os.environ.get("CONTRACT_CA")
-    certificate, key = os.environ.get("CONTRACT_CERT"), os.environ.get("CONTRACT_KEY")
+    certificate = os.environ.get("CONTRACT_CERT")
+    key = os.environ.get("CONTRACT_KEY")
     if not authority and not certificate:
         return True
     context = create_client_context(authority)

@@ -57,7 +57,8 @@ def _format_selector(selector: dict[str, Any]) -> str:
     """Format a selector as a Scale does, with sorted keys and values."""
     parts = [(key, f"{key}={value}") for key, value in selector.get("matchLabels", {}).items()]
     for expression in selector.get("matchExpressions", []):
-        key, values = expression["key"], ",".join(sorted(expression.get("values", [])))
+        key = expression["key"]
+        values = ",".join(sorted(expression.get("values", [])))
         texts = {
             "In": f"{key} in ({values})",
             "NotIn": f"{key} notin ({values})",

@@ -29,9 +29,11 @@ async def test_large_bodies_take_turns_and_small_bodies_do_not_wait() -> None:
     async def respond(request: web.Request) -> web.Response:
         return web.Response(body=LARGE[: int(request.match_info["size"])])
 
-    app, pacer = web.Application(), HeldPacer()
+    app = web.Application()
+    pacer = HeldPacer()
     app.router.add_get("/{size}", respond)
-    reader, limit = BodyReader(pacer), 4 * SMALL_BYTES_MAX
+    reader = BodyReader(pacer)
+    limit = 4 * SMALL_BYTES_MAX
     sizes = (SMALL_BYTES_MAX, SMALL_BYTES_MAX + 1, limit, limit + 1, 2 * limit)
     async with TestServer(app) as server, aiohttp.ClientSession() as http, asyncio.timeout(60):
 

@@ -54,7 +54,8 @@ async def test_request_keeps_path_prefix_and_encoding(monkeypatch: pytest.Monkey
 async def test_write_is_not_sent_if_lease_is_lost_while_connecting(
     monkeypatch: pytest.MonkeyPatch, *, is_pooled: bool
 ) -> None:
-    leadership, connect = FakeLeadership(), aiohttp.TCPConnector.connect
+    leadership = FakeLeadership()
+    connect = aiohttp.TCPConnector.connect
 
     async def connect_and_lose_lease(*args: Any, **kwargs: Any) -> Any:
         connection = await connect(*args, **kwargs)
@@ -108,7 +109,8 @@ async def test_keep_alive_outlasts_sync_period(
 
 async def test_lease_timeout_abandons_unresponsive_pooled_connections() -> None:
     count = 128  # More than aiohttp allows by default.
-    barrier, used = asyncio.Barrier(count), set[asyncio.StreamWriter]()
+    barrier = asyncio.Barrier(count)
+    used = set[asyncio.StreamWriter]()
 
     async def respond_once_per_connection(request: Received, writer: asyncio.StreamWriter) -> None:
         if request.method == "PUT":
@@ -170,7 +172,8 @@ async def test_successful_requests_leave_no_cyclic_garbage() -> None:
 
 
 async def test_get_in_parts_bounds_part_size() -> None:
-    body, parts = bytes(range(256)) * 4000, list[memoryview]()
+    body = bytes(range(256)) * 4000
+    parts = list[memoryview]()
     async with serving(http_response(body)) as server, connected_to(server.url) as client:
         await client.get_in_parts("/x", RequestClass.RESOURCE_METRICS, parts.append)
     assert b"".join(parts) == body

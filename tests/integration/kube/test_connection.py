@@ -44,7 +44,9 @@ class Cluster:
     server: RawServer
 
     def __init__(self, directory: Path) -> None:
-        self.directory, self.clock, self.release = directory, ManualClock(), asyncio.Event()
+        self.directory = directory
+        self.clock = ManualClock()
+        self.release = asyncio.Event()
 
     async def respond(self, request: Received, writer: asyncio.StreamWriter) -> None:
         peer = writer.get_extra_info("peercert")
@@ -74,7 +76,8 @@ class Cluster:
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[Cluster]:
     write_certificates(tmp_path)
-    context, cluster = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), Cluster(tmp_path)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    cluster = Cluster(tmp_path)
     context.load_cert_chain(tmp_path / "server.crt", tmp_path / "server.key")
     context.load_verify_locations(tmp_path / "root.crt")
     context.verify_mode = ssl.CERT_OPTIONAL

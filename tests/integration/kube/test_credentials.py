@@ -22,7 +22,8 @@ from tests.support.raw_server import Received, http_response, serving, wait_unti
 
 
 async def test_token_file_is_reread_and_last_token_survives_errors(tmp_path: Path) -> None:
-    path, clock = tmp_path / "token", ManualClock()
+    path = tmp_path / "token"
+    clock = ManualClock()
     cache = CredentialCache({"tokenFile": str(path)}, clock)
     with pytest.raises(CredentialsError, match="token file"):
         await cache.get()
@@ -56,7 +57,9 @@ async def test_401_reloads_credentials_and_retries_once(tmp_path: Path, *, uses_
 
 
 async def test_plugin_runs_once_for_all_callers_and_refreshes_before_expiry(tmp_path: Path) -> None:
-    output, runs, clock = tmp_path / "output", tmp_path / "runs", ManualClock()
+    output = tmp_path / "output"
+    runs = tmp_path / "runs"
+    clock = ManualClock()
     cache = CredentialCache(exec_user(f"printf x >> {runs}; cat {output}"), clock)
     output.write_text(exec_credential("old", expirationTimestamp="2026-01-01T01:00:00Z"))
     cancelled, *callers = [asyncio.create_task(cache.get()) for _ in range(20)]
@@ -138,7 +141,8 @@ async def test_nothing_is_sent_if_plugin_fails(tmp_path: Path, user: dict[str, A
 
 
 async def test_interrupted_password_prompt_restores_terminal_echo() -> None:
-    (keyboard, terminal), stdin = os.openpty(), os.dup(0)
+    keyboard, terminal = os.openpty()
+    stdin = os.dup(0)
     os.dup2(terminal, 0)
     cache = CredentialCache(exec_user("stty -echo; echo Password: >&0; read password"), SystemClock())
     try:

@@ -60,7 +60,8 @@ async def start_lab(scenario: Scenario, *flags: str, faults: Sequence[str] = ())
     ):
         syncs: list[SyncRecord] = []
         options = build_options(scenario, flags)
-        activity, stop = Activity(options.sync_period_s), asyncio.Event()
+        activity = Activity(options.sync_period_s)
+        stop = asyncio.Event()
         async with Lab(scenario, Path(directory), speed=_SPEED, faults=faults, listener=activity.on_event) as lab:
             controller = asyncio.create_task(build_manager(lab, options, activity, syncs.append).run(stop))
             simulation = asyncio.create_task(lab.run())

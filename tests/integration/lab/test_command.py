@@ -105,7 +105,8 @@ def test_json_lines_are_typed_and_ordered(lines: Lines) -> None:
 
 @pytest.mark.parametrize("key", ["shop/web", "shop/worker", "shop/api"])
 def test_workload_scales_both_ways_and_summary_agrees(lines: Lines, key: str) -> None:
-    syncs, summary = select_syncs(lines, key), lines[-1]["hpas"][key]
+    syncs = select_syncs(lines, key)
+    summary = lines[-1]["hpas"][key]
     steps = [sync["scaledTo"] - sync["replicas"] for sync in syncs if sync["scaledTo"] is not None]
     assert min(steps) < 0 < max(steps)
     assert summary["syncs"] == len(syncs)

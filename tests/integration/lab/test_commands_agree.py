@@ -24,11 +24,14 @@ from tests.support.cli import run_cli
 from tests.support.lab.clock import run_in_virtual_time
 from tests.unit.tools.lint.manifests import metric, v2
 
-METRICS, ANNOTATIONS, QUERIES = "spec.metrics", "metadata.annotations", "hpa-controller.io/queries"
+METRICS = "spec.metrics"
+ANNOTATIONS = "metadata.annotations"
+QUERIES = "hpa-controller.io/queries"
 HALF = {"type": "Utilization", "averageUtilization": 50}
 VALUE = {"type": "Value", "value": "10"}
 NAMED = {"name": "backlog"}
-CPU, EXTERNAL = metric("resource", HALF, name="cpu"), metric("external", VALUE, metric=NAMED)
+CPU = metric("resource", HALF, name="cpu")
+EXTERNAL = metric("external", VALUE, metric=NAMED)
 DISABLED = {"selectPolicy": "Disabled"}
 
 
@@ -81,7 +84,8 @@ def list_codes(*inputs: str) -> set[str]:
 
 
 def build_manifests(name: str, changes: dict[str, Any]) -> list[dict[str, Any]]:
-    labels, container = {"app": name}, {"name": "app", "image": "app:1", "resources": {"requests": {"cpu": "1"}}}
+    labels = {"app": name}
+    container = {"name": "app", "image": "app:1", "resources": {"requests": {"cpu": "1"}}}
     template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
     spec = {"selector": {"matchLabels": labels}, "template": template}
     hpa = v2({"metadata.name": name, "spec.scaleTargetRef.name": name, **changes})

@@ -122,10 +122,8 @@ def test_commands_need_only_the_kubeconfig(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 def test_unwatched_namespace_is_computed_locally(tmp_path: Path) -> None:
-    scenario, manifests = (
-        tmp_path / "scenario.yaml",
-        (CASES / "injected-sidecar-wrong-remedy/scenario.yaml").read_text(),
-    )
+    scenario = tmp_path / "scenario.yaml"
+    manifests = (CASES / "injected-sidecar-wrong-remedy/scenario.yaml").read_text()
     scenario.write_text(manifests + "---\n" + manifests.replace("metadata: {name", "metadata: {namespace: shop, name"))
 
     async def main() -> None:

@@ -18,7 +18,9 @@ def test_healthy_hpa_keeps_its_period_beside_slow_metrics() -> None:
     async def main() -> None:
         scenario = build_scenario({"web": CPU, "good": external_metric("good"), "greedy": CPU}, ["web"])
         async with start_lab(scenario, "--horizontal-pod-autoscaler-sync-period=15s") as harness:
-            cluster, times_s, last = harness.lab.cluster, [], None
+            cluster = harness.lab.cluster
+            times_s = []
+            last = None
             cluster.metrics.set_external("default", "good", FeedSample("30"))
             harness.lab.server.faults.inject(Delay(20), FaultTarget(path_prefix=PREFIX))
             # The last metric is the healthy HPA's, whose request must not wait behind the slow ones.

@@ -12,7 +12,8 @@ from tests.support.lab.clock import run_in_virtual_time
 from tests.support.lab.objects import HPAS, hpa, rollout_definition
 
 TARGETS = "/apis/example.com/v1/namespaces/default/rollouts/bad"
-SETTLING_S, OBSERVED_S = 100, 65
+SETTLING_S = 100
+OBSERVED_S = 65
 
 
 @pytest.mark.parametrize(
@@ -28,7 +29,9 @@ def test_healthy_hpa_regains_its_period(hanging: FaultTarget, count: int) -> Non
     async def main() -> None:
         flags = ("--horizontal-pod-autoscaler-sync-period=15s", "--concurrent-horizontal-pod-autoscaler-syncs=4")
         async with start_lab(build_scenario({"web": CPU}, ["web"]), *flags) as harness:
-            cluster, times_s, last = harness.lab.cluster, [], None
+            cluster = harness.lab.cluster
+            times_s = []
+            last = None
             cluster.create("customresourcedefinitions.apiextensions.k8s.io", rollout_definition())
             injection = harness.lab.server.faults.inject(Delay(3600), hanging)
             for name in ("good", *(f"bad{number}" for number in range(count))):

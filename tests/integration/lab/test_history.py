@@ -26,7 +26,8 @@ SINCE = "--since=2025-12-31T00:00Z"
 
 @asynccontextmanager
 async def run_controller(lab: Lab) -> AsyncIterator[Manager]:
-    options, stop = build_options(SCENARIO, ()), asyncio.Event()
+    options = build_options(SCENARIO, ())
+    stop = asyncio.Event()
     manager = build_manager(lab, options, Activity(options.sync_period_s))
     running = asyncio.create_task(manager.run(stop))
     try:

@@ -58,10 +58,12 @@ def test_queries_use_rotated_files(tmp_path: Path, kind: str) -> None:
         (tmp_path / name).mkdir()
         return make_certificate(tmp_path / name, name)
 
-    first, second = issue_server_certificate("server-1"), issue_server_certificate("server-2")
+    first = issue_server_certificate("server-1")
+    second = issue_server_certificate("server-2")
     tls = serving_tls(first, make_certificate(tmp_path, "client-1"))
     shutil.copy(first.authority, tmp_path / "ca.crt")
-    secret, backend = tmp_path / "secret", MetricsBackend()
+    secret = tmp_path / "secret"
+    backend = MetricsBackend()
     secret.write_text("initial")
     scenario = build_scenario({"queue": external_metric("depth")})
 

@@ -19,7 +19,8 @@ from tests.support.trust import create_client_context
 async def cancel_while_server_handshake_arrives(files: ServingCertificate) -> None:
     loop = asyncio.get_running_loop()
     client, server = socket.socketpair()
-    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    incoming = ssl.MemoryBIO()
+    outgoing = ssl.MemoryBIO()
     tls = serving_tls(files).wrap_bio(incoming, outgoing, server_side=True)
     context = create_client_context(files.authority)
     with client, server:

@@ -202,7 +202,8 @@ async def test_router_runs_promql_only_when_enabled() -> None:
     async with fake_prometheus() as fake, open_annotation_client(fake) as source:
         fake.responses = {'up{namespace="default"}': [sample("3")]}
         monitor = FakeAgeMonitor()
-        ages, logger = SampleAgeFilter(lambda: AT_NS, monitor, 0.0), ThrottledLogger("all", lambda: 0.0)
+        ages = SampleAgeFilter(lambda: AT_NS, monitor, 0.0)
+        logger = ThrottledLogger("all", lambda: 0.0)
         allowed = MetricsRouter({"external": ()}, logger=logger, ages=ages, annotated=source)
         expected = ExternalReading(
             (3000,), None, "annotation", (QueryTrace('up{namespace="default"}', series_count=1),)

@@ -103,7 +103,8 @@ async def test_rule_may_discover_series_elsewhere(tmp_path: Path, series_query: 
         fake_prometheus() as fake,
         open_rules_client(fake, tmp_path, rules=str({"externalRules": [rule]})) as source,
     ):
-        fake.series, fake.default = [{"__name__": "depth", "namespace": "queues", "job": "a"}], [sample("3")]
+        fake.series = [{"__name__": "depth", "namespace": "queues", "job": "a"}]
+        fake.default = [sample("3")]
         assert await source.read(external_query("depth")) == ExternalReading((3000,))
 
 

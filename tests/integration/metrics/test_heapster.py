@@ -21,7 +21,8 @@ from tests.support.raw_server import http_response, serving
 from tests.support.syncs import sync
 
 PROXY = "/api/v1/namespaces/kube-system/services/http:heapster:/proxy"
-USAGE, QPS = ResourceQuery("default", parse("app=web")), pods_query("qps")
+USAGE = ResourceQuery("default", parse("app=web"))
+QPS = pods_query("qps")
 SETTINGS = SourceSettings({"resource": ("heapster",), "custom": ("heapster",)})
 
 

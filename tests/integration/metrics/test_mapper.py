@@ -41,7 +41,8 @@ class Groups:
 
 
 def test_exact_group_wins_over_prefix() -> None:
-    longer, short = ResourceName("apps.example.com", "workers", "worker"), ResourceName("apps", "workers", "worker")
+    longer = ResourceName("apps.example.com", "workers", "worker")
+    short = ResourceName("apps", "workers", "worker")
     names = ResourceNames([longer, short])
     assert names.find(GroupResource("apps", "worker")) == GroupResource("apps", "workers")
     assert names.find(GroupResource("apps.ex", "worker")) == GroupResource("apps.example.com", "workers")
@@ -63,7 +64,9 @@ async def refresh(mapper: ResourceMapper) -> ResourceNames:
 
 
 async def test_failed_group_keeps_known_resources() -> None:
-    groups, now_s, deployments = Groups(), 0.0, GroupResource("apps", "deployments")
+    groups = Groups()
+    now_s = 0.0
+    deployments = GroupResource("apps", "deployments")
     async with serving(groups.handle) as server, connected_to(server.url) as client:
         mapper = ResourceMapper(client, lambda: now_s)
         assert (await mapper.names()).find(GroupResource("", "deployment")) == deployments
@@ -76,7 +79,8 @@ async def test_failed_group_keeps_known_resources() -> None:
 
 
 async def test_failed_group_is_logged_once() -> None:
-    groups, now_s = Groups(), 0.0
+    groups = Groups()
+    now_s = 0.0
     groups.broken = True
     async with serving(groups.handle) as server, connected_to(server.url) as client:
         mapper = ResourceMapper(client, lambda: now_s)

@@ -43,7 +43,8 @@ SERIES = [
 async def read_with_result(query: object, promql: str, data: object, directory: Path) -> MetricResult:
     """Read a metric while Prometheus returns `data`, and check the PromQL that was sent."""
     async with fake_prometheus() as fake:
-        fake.series, fake.responses = SERIES, {promql: data}
+        fake.series = SERIES
+        fake.responses = {promql: data}
         async with open_rules_client(fake, directory) as source:
             reading = await source.read(query)  # type: ignore[arg-type]
             assert (fake.queries if data else fake.queries[:1]) == [promql]  # Probes follow an empty result.
@@ -298,7 +299,8 @@ async def test_metric_without_rule_is_not_found(tmp_path: Path) -> None:
 
 async def test_incomplete_discovery_is_a_failure(tmp_path: Path) -> None:
     async with fake_prometheus() as fake:
-        fake.series, fake.override = SERIES, http_response(b"starting", status="503 Service Unavailable")
+        fake.series = SERIES
+        fake.override = http_response(b"starting", status="503 Service Unavailable")
         async with open_rules_client(fake, tmp_path) as source:
             reading = await source.read(pods_query("other"))
             assert isinstance(reading, ReadFailure)
@@ -312,7 +314,8 @@ async def test_hanging_discovery_does_not_block_known_metrics(tmp_path: Path) ->
         await hangs.wait()
 
     async with fake_prometheus() as fake:
-        fake.series, fake.responses = SERIES, {QUEUE: [sample("3")]}
+        fake.series = SERIES
+        fake.responses = {QUEUE: [sample("3")]}
         fake.listings = {"slow": http_response(b"", status="502 Bad Gateway")}
         settings = ServerSettings(fake.url, timeout_s=600.0)
         rules = RULES + SLOW_RULE
@@ -321,7 +324,8 @@ async def test_hanging_discovery_does_not_block_known_metrics(tmp_path: Path) ->
             unknown = await source.read(external_query("other"))
             assert isinstance(unknown, ReadFailure)
             assert "cannot look up" in unknown.message
-            fake.listings, fake.listing_selectors = {"slow": hang}, []
+            fake.listings = {"slow": hang}
+            fake.listing_selectors = []
             await asyncio.sleep(0.05)
             async with asyncio.timeout(60):
                 while fake.count_listings("slow") < 1:
@@ -333,7 +337,8 @@ async def test_hanging_discovery_does_not_block_known_metrics(tmp_path: Path) ->
 
 async def test_outage_keeps_discovered_metrics(tmp_path: Path) -> None:
     async with fake_prometheus() as fake:
-        fake.series, fake.responses = SERIES, {QUEUE: [sample("3")]}
+        fake.series = SERIES
+        fake.responses = {QUEUE: [sample("3")]}
         async with open_rules_client(fake, tmp_path, relist_s=0.01) as source:
             assert isinstance(await source.read(external_query("depth")), ExternalReading)
             assert isinstance(await source.read(external_query("other")), MetricNotFound)
@@ -348,7 +353,8 @@ async def test_outage_keeps_discovered_metrics(tmp_path: Path) -> None:
 
 async def test_concurrent_queries_share_one_request(tmp_path: Path) -> None:
     async with fake_prometheus() as fake:
-        fake.series, fake.responses = SERIES, {QUEUE: [sample("3")]}
+        fake.series = SERIES
+        fake.responses = {QUEUE: [sample("3")]}
         async with open_rules_client(fake, tmp_path) as source:
             await source.catalog.find(MetricKey("default", None, "depth"))
             readings = await asyncio.gather(*(source.read(external_query("depth")) for _ in range(20)))
@@ -357,7 +363,8 @@ async def test_concurrent_queries_share_one_request(tmp_path: Path) -> None:
 
 
 async def test_secret_files_are_reread(tmp_path: Path) -> None:
-    token, tenant = tmp_path / "token", tmp_path / "tenant"
+    token = tmp_path / "token"
+    tenant = tmp_path / "tenant"
     token.write_text("one\n")
     tenant.write_text("team-a")
     async with fake_prometheus() as fake:

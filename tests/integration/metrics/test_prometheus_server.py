@@ -22,7 +22,8 @@ EMPTY = http_response(b'{"status":"success","data":{"resultType":"vector","resul
 async def test_ca_file_is_verified_and_reloaded(tmp_path: Path) -> None:
     (tmp_path / "ours").mkdir()
     (tmp_path / "other").mkdir()
-    trusted, other = make_certificate(tmp_path / "ours"), make_certificate(tmp_path / "other")
+    trusted = make_certificate(tmp_path / "ours")
+    other = make_certificate(tmp_path / "other")
     ca_file = tmp_path / "ca.crt"
     ca_file.write_bytes(Path(other.certificate).read_bytes())  # noqa: ASYNC240
     async with serving(EMPTY, serving_tls(trusted)) as served:
@@ -58,7 +59,8 @@ async def test_partly_written_ca_file_keeps_previous_ca(tmp_path: Path) -> None:
 async def test_client_certificate_is_sent(tmp_path: Path) -> None:
     (tmp_path / "server").mkdir()
     (tmp_path / "client").mkdir()
-    server_files, client_files = make_certificate(tmp_path / "server"), make_certificate(tmp_path / "client")
+    server_files = make_certificate(tmp_path / "server")
+    client_files = make_certificate(tmp_path / "client")
     async with serving(EMPTY, serving_tls(server_files, client_files)) as served:
         settings = ServerSettings(served.url, ca_file=str(server_files.certificate))
         with_certificate = ServerSettings(
@@ -93,7 +95,9 @@ async def test_encrypted_client_key_is_rejected(tmp_path: Path) -> None:
 
 
 async def test_hanging_group_and_listings_leave_permits_for_other_queries() -> None:
-    hanging, saturated, release = 0, asyncio.Event(), asyncio.Event()
+    hanging = 0
+    saturated = asyncio.Event()
+    release = asyncio.Event()
 
     async def handle(received: Received, writer: asyncio.StreamWriter) -> None:
         nonlocal hanging

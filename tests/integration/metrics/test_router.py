@@ -45,11 +45,9 @@ def build_router(*sources: MetricsClient) -> MetricsRouter:
 
 @pytest.mark.parametrize("result", [ExternalReading(()), ExternalReading((1,)), ReadFailure("down")])
 async def test_only_not_found_falls_back(result: MetricResult) -> None:
-    first, second, third = (
-        StubClient(MetricNotFound("no such metric")),
-        StubClient(result),
-        StubClient(ExternalReading((9,))),
-    )
+    first = StubClient(MetricNotFound("no such metric"))
+    second = StubClient(result)
+    third = StubClient(ExternalReading((9,)))
     found = await build_router(first, second, third).read(external_query("depth"))
     assert not isinstance(result, MetricNotFound)
     assert found == msgspec.structs.replace(result, origin="source-1")
@@ -69,7 +67,8 @@ async def test_unknown_metric_reports_every_source() -> None:
 @pytest.mark.parametrize("result", [MetricNotFound("not here"), ReadFailure("not here")])
 async def test_api_failure_has_empty_origin(result: MetricResult) -> None:
     chain = [("prometheus", StubClient(MetricNotFound("no rule"))), ("api", StubClient(result))]
-    ages, logger = SampleAgeFilter(lambda: 0, FakeAgeMonitor(), 0.0), ThrottledLogger("none", lambda: 0.0)
+    ages = SampleAgeFilter(lambda: 0, FakeAgeMonitor(), 0.0)
+    logger = ThrottledLogger("none", lambda: 0.0)
     router = MetricsRouter({"external": chain}, logger=logger, ages=ages)
     with structlog.testing.capture_logs():
         found = await router.read(external_query("depth"))
@@ -79,7 +78,8 @@ async def test_api_failure_has_empty_origin(result: MetricResult) -> None:
 
 
 async def test_old_value_fails_without_fallback() -> None:
-    monitor, second = FakeAgeMonitor(), StubClient(ExternalReading((9,), 10**12))
+    monitor = FakeAgeMonitor()
+    second = StubClient(ExternalReading((9,), 10**12))
     chain = [("first", StubClient(ExternalReading((0,), 10**12 - 61 * 10**9))), ("second", second)]
     ages = SampleAgeFilter(lambda: 10**12, monitor, 60.0)
     logger = ThrottledLogger("none", lambda: 0.0)
@@ -95,7 +95,8 @@ async def test_old_value_fails_without_fallback() -> None:
 
 async def test_repeated_failures_are_logged_once() -> None:
     down = StubClient(ReadFailure("down"))
-    ages, logger = SampleAgeFilter(lambda: 0, FakeAgeMonitor(), 0.0), ThrottledLogger("none", lambda: 0.0)
+    ages = SampleAgeFilter(lambda: 0, FakeAgeMonitor(), 0.0)
+    logger = ThrottledLogger("none", lambda: 0.0)
     failing = MetricsRouter({"external": [("api", down)]}, logger=logger, ages=ages)
     unknown = build_router(StubClient(MetricNotFound("not here")))
     with structlog.testing.capture_logs() as lines:

@@ -50,7 +50,8 @@ class Environment:
     """A router, and a Prometheus that returns a series for each pod of `APPS`, whatever the query is."""
 
     def __init__(self, router: MetricsRouter, fake: FakePrometheus) -> None:
-        self.router, self.fake = router, fake
+        self.router = router
+        self.fake = fake
 
     async def sync(self, *queries: MetricQuery) -> list[Reading]:
         """Start a new period and read the queries together. Afterwards, `fake.queries` has this period's requests."""

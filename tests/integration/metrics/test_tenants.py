@@ -101,7 +101,8 @@ async def open_router(
 @example([LOWERCASE, external_query("../victim/rps")])
 async def test_requests_stay_in_the_namespace(source: str, tmp_path: Path, generated: list[NamedQuery]) -> None:
     async with fake_prometheus() as fake, open_router(fake, tmp_path, (source,)) as (router, paths):
-        fake.series, fake.default = SERIES, [sample("1", namespace="default")]
+        fake.series = SERIES
+        fake.default = [sample("1", namespace="default")]
         for query in (external_query("rps"), *generated):
             await router.read(query)
     assert fake.queries or paths
@@ -170,10 +171,12 @@ async def test_failures_do_not_quote_series_of_other_namespaces(tmp_path: Path, 
 
 
 async def test_large_annotation_responses_are_limited_paced_and_reduced(tmp_path: Path) -> None:
-    count, loop = 2000, asyncio.get_running_loop()
+    count = 2000
+    loop = asyncio.get_running_loop()
     large = [sample("1", number=str(number), padding="x" * 100) for number in range(count)]
     async with fake_prometheus() as fake, open_router(fake, tmp_path, ("api",)) as (router, _):
-        fake.default, start_s = large, loop.time()
+        fake.default = large
+        start_s = loop.time()
         reads = (router.read(ExternalQuery("default", MetricIdentifier("a"), f"vector({n})")) for n in range(5))
         for reading in await asyncio.gather(*reads):
             assert isinstance(reading, ExternalReading)
@@ -222,7 +225,8 @@ async def test_outage_blocks_only_metrics_that_a_rule_may_provide(tmp_path: Path
 
 async def test_metric_does_not_switch_source_when_its_series_disappear(tmp_path: Path) -> None:
     async with fake_prometheus() as fake, open_router(fake, tmp_path, ("prometheus", "api")) as (router, paths):
-        fake.series, fake.default = SERIES, [sample("1")]
+        fake.series = SERIES
+        fake.default = [sample("1")]
         assert isinstance(await router.read(external_query("rps")), ExternalReading)
         fake.series = []
         async with asyncio.timeout(60):

@@ -60,7 +60,8 @@ class Clock:
 
 @asynccontextmanager
 async def serve_reviews() -> AsyncIterator[tuple[FakeReviewApi, DelegatingAuthorizer, Clock]]:
-    reviewer, clock = FakeReviewApi(), Clock()
+    reviewer = FakeReviewApi()
+    clock = Clock()
     app = web.Application()
     app.router.add_post("/apis/authentication.k8s.io/v1/tokenreviews", reviewer.review_token)
     app.router.add_post("/apis/authorization.k8s.io/v1/subjectaccessreviews", reviewer.review_access)

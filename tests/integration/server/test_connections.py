@@ -19,7 +19,8 @@ from controller.server.connections import ANONYMOUS, UNSENT_BYTES_MAX, VERIFIED
 from controller.server.listener import HttpListener
 from tests.support.certificates import make_certificate
 
-ATTACKER, VICTIM = "127.0.0.1", "127.0.0.2"
+ATTACKER = "127.0.0.1"
+VICTIM = "127.0.0.2"
 LARGE_BODY = bytes(UNSENT_BYTES_MAX // 4)
 DEADLINE_S = 60
 
@@ -63,7 +64,8 @@ async def serve(directory: Path, security: str, head_timeout_s: float) -> AsyncI
         return web.Response(body=LARGE_BODY if request.path == "/large" else request.path.encode())
 
     files = make_certificate(directory)
-    watcher, context = CertificateWatcher(str(directory)), ssl.create_default_context(cafile=files.authority)
+    watcher = CertificateWatcher(str(directory))
+    context = ssl.create_default_context(cafile=files.authority)
     if security == "verified":
         watcher.set_client_ca(files.authority.read_text())
         context.load_cert_chain(files.certificate, files.key)
@@ -212,7 +214,8 @@ def test_requests_in_flight_are_bounded_and_end_with_their_connections(run: Runn
 
 def test_head_is_limited_in_bytes_and_lines(run: Runner) -> None:
     limits = VERIFIED if run.security == "verified" else ANONYMOUS
-    long, short = b"A: %s\r\n" % (b"a" * 1019), b"A: a\r\n"
+    long = b"A: %s\r\n" % (b"a" * 1019)
+    short = b"A: a\r\n"
 
     async def scenario(site: Site) -> None:
         for header, count in ((long, limits.head_bytes // len(long) - 1), (short, limits.head_lines - 3)):
@@ -227,7 +230,8 @@ def test_head_is_limited_in_bytes_and_lines(run: Runner) -> None:
 
 def test_requests_are_served_in_order_however_they_are_split(run: Runner) -> None:
     async def scenario(site: Site) -> None:
-        rng, (reader, writer) = random.Random(1), await site.connect()  # noqa: S311
+        rng = random.Random(1)  # noqa: S311
+        reader, writer = await site.connect()
         data = b"".join(build_request(f"/{number}") for number in range(40))
         while data:
             size = rng.choice((1, 1, 2, 3, 30, 100))

@@ -185,7 +185,8 @@ async def test_slow_evidence_does_not_delay_overview(monkeypatch: pytest.MonkeyP
 
 
 async def test_remote_source_uses_port_forward(tmp_path: Path) -> None:
-    local, cluster = load_fleet(), FakeCluster(tmp_path)
+    local = load_fleet()
+    cluster = FakeCluster(tmp_path)
     async with cluster.serve(), listen(protect_routes(build_dashboard_routes(local))) as port:
         remote = RemoteSource(partial(connect_controller, ControllerLocation(kubeconfig=cluster.flag().split("=")[1])))
         with pytest.raises(UnavailableError):
@@ -206,6 +207,7 @@ async def test_shards_are_merged_and_missing_shard_is_reported(tmp_path: Path) -
         shards = [await enter(connect_controller(ControllerLocation(f"127.0.0.1:{port}"))) for port in (*ports, 1)]
         remote = RemoteSource(lambda: nullcontext(ShardedClient(connection, shards)))
         for query in (OverviewQuery(sort="replicas", offset=1, limit=2), OverviewQuery(order="reverse", limit=3)):
-            merged, whole = await remote.get_overview(query), await load_fleet().get_overview(query)
+            merged = await remote.get_overview(query)
+            whole = await load_fleet().get_overview(query)
             assert replace(merged, controllers=whole.controllers) == whole
             assert "some HPAs are missing" in merged.controllers[-1].notes[0]

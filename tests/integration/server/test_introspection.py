@@ -41,7 +41,8 @@ async def test_error_response(path: str, status: int, fragment: str) -> None:
 @pytest.mark.parametrize(("holder", "fragment"), [("other_1", "other_1"), ("self_1", "renew"), ("", "lead")])
 async def test_non_leader_marks_response_partial(holder: str, fragment: str) -> None:
     controller = FakeController()
-    controller.leading, controller.holder = False, holder
+    controller.leading = False
+    controller.holder = holder
     _, body = await get(controller.routes(), "/explain/shop/web")
     assert fragment in body["partial"]
 

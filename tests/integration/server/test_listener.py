@@ -11,7 +11,8 @@ from aiohttp import web
 from controller.server.listener import BindError, HttpListener, build_health_route
 from tests.support.stalled_client import disconnects_stalled_client
 
-FINE, BROKEN = {"ping": None, "caches": None}, {"ping": None, "caches": "caches not synced: pods"}
+FINE = {"ping": None, "caches": None}
+BROKEN = {"ping": None, "caches": "caches not synced: pods"}
 
 LARGE_BODY_BYTES = 64 * 1024 * 1024
 

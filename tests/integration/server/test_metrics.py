@@ -39,7 +39,8 @@ async def test_concurrent_scrapes_share_a_rendering_and_later_scrapes_do_not() -
     renderings = count()
     registry = CollectorRegistry()
     registry.register(CallbackCollector(lambda: [gauge("renderings", "Help.", next(renderings))]))
-    route, request = build_metrics_route(registry), make_mocked_request("GET", "/metrics")
+    route = build_metrics_route(registry)
+    request = make_mocked_request("GET", "/metrics")
     await asyncio.gather(*(route(request) for _ in range(50)))
     await route(request)
     assert next(renderings) == 2

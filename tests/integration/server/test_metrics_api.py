@@ -102,7 +102,8 @@ class Environment:
 
 @asynccontextmanager
 async def run_controller(directory: Path, *flags: str) -> AsyncIterator[Environment]:
-    authority, proxy_authority = CertificateAuthority(directory, "ca"), CertificateAuthority(directory, "proxy-ca")
+    authority = CertificateAuthority(directory, "ca")
+    proxy_authority = CertificateAuthority(directory, "proxy-ca")
     authority.issue_server("tls", ())
     (directory / "rules.yaml").write_text(json.dumps({"rules": [RULE], "externalRules": [RULE]}))
     reviews: list[dict[str, Any]] = []
@@ -140,7 +141,8 @@ async def run_controller(directory: Path, *flags: str) -> AsyncIterator[Environm
             "--prometheus-timeout=5m",
             *flags,
         )
-        manager, stop = build_manager(options, build_config(url)), asyncio.Event()
+        manager = build_manager(options, build_config(url))
+        stop = asyncio.Event()
         task = asyncio.create_task(manager.run(stop))
 
         async def has_synced() -> bool:
@@ -219,7 +221,8 @@ async def test_shadow_syncs_reuse_the_served_results(tmp_path: Path, monkeypatch
 
 async def test_ca_rotation_also_ends_trust_in_open_connections(env: Environment, tmp_path: Path) -> None:
     authority = CertificateAuthority(tmp_path, "next-ca")
-    renewed, pem = authority.issue_client("renewed", "front-proxy"), authority.certificate_pem.decode()
+    renewed = authority.issue_client("renewed", "front-proxy")
+    pem = authority.certificate_pem.decode()
     await env.wait_for_status(renewed, 0)
     async with env.connect(env.proxy) as kept_alive:
         assert (await env.get(PODS, session=kept_alive))[0] == 200
@@ -522,7 +525,8 @@ async def test_malformed_request_gets_a_response_and_costs_at_most_one_short_log
     flags = (f"--{name}-bind-address=127.0.0.1:0" for name in ("metrics", "health-probe", "introspection"))
     requests = [(target, b"Accept: */*") for target in ODD_TARGETS] + [(b"/", header) for header in ODD_HEADERS]
     async with run_controller(tmp_path, *flags) as env:
-        server, context = env.manager.server, create_client_context(env.authority.certificate)
+        server = env.manager.server
+        context = create_client_context(env.authority.certificate)
         context.load_cert_chain(env.proxy.certificate, env.proxy.key)
         assert server.metrics_api is not None
         plain = (server.metrics.port, server.health.port, server.introspection.port, URL(env.lab.url).port)

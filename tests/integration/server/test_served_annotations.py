@@ -53,7 +53,8 @@ def build_metric(kind: str, name: str, workload: str) -> tuple[dict[str, Any], s
 
 async def replace_hpas(env: Environment, hpas: dict[str, tuple[dict[str, Any], str | None]]) -> None:
     """Replace all HPAs with one for each named workload, given its metric and annotation."""
-    store, uids = env.manager.informers.autoscalers, set()
+    store = env.manager.informers.autoscalers
+    uids = set()
     for old in list(store):
         env.lab.cluster.delete(HPAS, old.name)
     for name, (metric, annotation) in hpas.items():
@@ -68,7 +69,8 @@ async def replace_hpas(env: Environment, hpas: dict[str, tuple[dict[str, Any], s
 
 
 async def test_hpa_gets_its_own_value_or_a_conflict_in_any_order(env: Environment) -> None:
-    rng, statuses = random.Random(1), set()  # noqa: S311
+    rng = random.Random(1)  # noqa: S311
+    statuses = set()
     for _ in range(60):
         # A rule provides `sessions`. Without a value, the HPA has no annotation and expects that rule.
         cases = {}

@@ -12,7 +12,8 @@ from tests.support.chart import CHART, VALUES, flatten
 def render_reference() -> str:
     """Return the reference as Markdown, with one table per section."""
     defaults = dict(flatten(VALUES))
-    markdown, description = "", ""
+    markdown = ""
+    description = ""
     parents: list[str] = []
     for line in (CHART / "values.yaml").read_text().splitlines():
         marker, _, content = line.strip().partition(" ")

@@ -56,7 +56,8 @@ class Files:
 
 def etcd_command(files: Files, ports: Ports) -> list[str]:
     """Build the command for a single-member etcd without fsync."""
-    client, peer = f"http://127.0.0.1:{ports.etcd}", f"http://127.0.0.1:{ports.etcd_peer}"
+    client = f"http://127.0.0.1:{ports.etcd}"
+    peer = f"http://127.0.0.1:{ports.etcd_peer}"
     flags = {
         "name": "e2e",
         "data-dir": files.etcd_data,

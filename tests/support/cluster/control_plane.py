@@ -139,7 +139,8 @@ class ControlPlane:
         """
         spec: dict[str, Any] = {"expirationSeconds": duration_s}
         if bound_to is not None:
-            name_of, uid = bound_to["metadata"]["name"], bound_to["metadata"]["uid"]
+            name_of = bound_to["metadata"]["name"]
+            uid = bound_to["metadata"]["uid"]
             spec["boundObjectRef"] = {"apiVersion": "v1", "kind": "Secret", "name": name_of, "uid": uid}
         response = await self.admin.create(
             f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token",

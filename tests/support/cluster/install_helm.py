@@ -31,7 +31,8 @@ def install_helm(major: int) -> Path:
     Raises:
         ProgramError: micromamba is missing or failed.
     """
-    path, version = cache_directory() / f"helm{major}", ".".join(map(str, VERSIONS[major]))
+    path = cache_directory() / f"helm{major}"
+    version = ".".join(map(str, VERSIONS[major]))
     if not _is_usable(path, major):
         alternative = f"copy a Helm {major} binary ({version} or newer) to {path}"
         install_programs(f"kubernetes-helm={version}", {"helm": path}, alternative)

@@ -99,7 +99,8 @@ def _stages() -> list[dict[str, Any]]:
     }
     retained = f'.metadata.annotations["{READY}"]'
     is_ready = '.status.conditions.[] | select( .type == "Ready" ) | .status'
-    alive, phase = _absent(".metadata.deletionTimestamp"), ".status.phase"
+    alive = _absent(".metadata.deletionTimestamp")
+    phase = ".status.phase"
     return [
         _stage("node-gets-ready", "Node", [_not_in(is_ready, "True")], {"statusTemplate": _NODE_READY}),
         _stage("pod-starts", "Pod", [alive, _in(phase, "Pending")], {"statusTemplate": unready}, STARTS_AFTER),

@@ -99,7 +99,8 @@ def external_total(values: MetricsValues, namespace: str, metric: str, labels: M
     """Publish the total load as two External series with `labels`, plus a large series that must not match."""
 
     def publish(_pods: Sequence[Mapping[str, Any]], total_milli: int) -> None:
-        first, second = total_milli // 4, total_milli - total_milli // 4
+        first = total_milli // 4
+        second = total_milli - total_milli // 4
         series = [Series(f"{part}m", {**labels, "part": str(part)}) for part in (first, second)]
         values.set_external(namespace, metric, *series, Series("1M", {"part": "other"}))
 

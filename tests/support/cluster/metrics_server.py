@@ -246,7 +246,8 @@ def _pods(request: web.Request, values: MetricsValues) -> Any:
 
 def _custom(request: web.Request, values: MetricsValues) -> Any:
     at = request.match_info
-    resource, name = at.get("resource", "namespaces"), at.get("name", at["namespace"])
+    resource = at.get("resource", "namespaces")
+    name = at.get("name", at["namespace"])
     selector = LabelSelector(request.query.get("labelSelector", ""))
     metric_selector = LabelSelector(request.query.get("metricLabelSelector", ""))
     found = values.custom(at["namespace"], resource, name, at["metric"], (selector, metric_selector))

@@ -19,7 +19,8 @@ async def keeps_ready_pods(admin: ApiClient, path: str) -> AsyncIterator[None]:
     yield
     last = await admin.get(path)
     # A watch from the first version replays every change, so no short dip can be missed.
-    states, query = [first], query | {"resourceVersion": listing["metadata"]["resourceVersion"]}
+    states = [first]
+    query = query | {"resourceVersion": listing["metadata"]["resourceVersion"]}
     async with asyncio.timeout(_TIMEOUT_S), aclosing(admin.watch(collection, query)) as events:
         while states[-1]["metadata"]["resourceVersion"] != last["metadata"]["resourceVersion"]:
             states.append((await anext(events))["object"])

@@ -46,7 +46,8 @@ class ReconcileLoop:
 
     async def stop(self) -> None:
         """Stop the loop. Re-raise its exception if it crashed."""
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         if task is not None:
             task.cancel()
             await asyncio.wait([task])

@@ -179,7 +179,8 @@ class ControllerFixture:
 
     def take_writes(self) -> list[str]:
         """Return and clear the journal of accepted writes."""
-        lines, self.journal.lines = self.journal.lines, []
+        lines = self.journal.lines
+        self.journal.lines = []
         return lines
 
     def status(self, key: str = KEY) -> Status:

@@ -244,14 +244,17 @@ def test_small_growth_is_not_a_leak() -> None:
 
 
 def test_leaks_are_per_process() -> None:
-    small, large, larger = ResourceUsage(100e6, 60, 170), ResourceUsage(300e6, 160, 170), ResourceUsage(300e6, 260, 170)
+    small = ResourceUsage(100e6, 60, 170)
+    large = ResourceUsage(300e6, 160, 170)
+    larger = ResourceUsage(300e6, 260, 170)
     assert check_leaks([{"a": small, "b": large}, {"b": large, "a restarted": larger}]) == []
     [found] = check_leaks([{"a": small}, {"a": small, "b": large}, {"b": larger, "a": small}])
     assert str(found) == "flat: descriptors of b went from 160 to 260, over 192"
 
 
 def test_temporary_spike_is_not_a_leak() -> None:
-    little, much = {"a": ResourceUsage(100e6, 60, 12)}, {"a": ResourceUsage(100e6, 60, 105)}
+    little = {"a": ResourceUsage(100e6, 60, 12)}
+    much = {"a": ResourceUsage(100e6, 60, 105)}
     assert check_leaks([little, little, little, much, little]) == []
     assert check_leaks([little, little, little, little, much]) == []
     assert [item.rule for item in check_leaks([much, little, much, much, much])] == ["flat"]

@@ -27,7 +27,8 @@ def samples(per_ten_minutes_kib: float = 0.0, outlier_kib: float = 0.0, **last: 
         at_s = 45.0 * index
         memory = (100_000 + per_ten_minutes_kib * at_s / 600 + outlier_kib * (index % 13 == 12)) * KIB
         late = last if index >= 30 else {}
-        sockets, files = late.get("sockets", 60.0) + index % 3, late.get("files", 20.0) + index % 4
+        sockets = late.get("sockets", 60.0) + index % 3
+        files = late.get("files", 20.0) + index % 4
         created.append(Sample(at_s, memory, sockets, files, late.get("tasks", 12.0) + index % 2))
     return created
 
@@ -103,7 +104,8 @@ def test_lost_hpas_are_reported() -> None:
     ],
 )
 async def test_lost_hpa_check_retries(seen: list[list[str]], expected: list[str], pauses: int) -> None:
-    left, paused = iter(seen), iter(range(9))
+    left = iter(seen)
+    paused = iter(range(9))
 
     async def look() -> list[str]:
         return next(left)

@@ -29,6 +29,7 @@ def test_model_matches_the_algorithm(start_up_s: int) -> None:
     for step in Simulation(STOCK, model, model.initial_replicas(STOCK, 0)).steps(8 * HOUR_NS):
         if step.t_ns >= HOUR_NS:
             builder.add(step)
-    real, counted = builder.summary(), StockModel(model, 0, HOUR_NS, 8 * HOUR_NS).score(70)
+    real = builder.summary()
+    counted = StockModel(model, 0, HOUR_NS, 8 * HOUR_NS).score(70)
     assert real.lost > 0.01
     assert counted == pytest.approx((real.pod_hours, real.lost, real.scale_ups + real.scale_downs), rel=0.03)

@@ -206,7 +206,8 @@ class SummaryBuilder:
         scaled_to = step.conclusion.scaled_to
         interval = step.interval
         after = before if scaled_to is None else scaled_to
-        self._least, self._most = min(self._least, before, after), max(self._most, before, after)
+        self._least = min(self._least, before, after)
+        self._most = max(self._most, before, after)
         if after != before:
             self._count_rescale(upwards=after > before)
         self._duration_s += interval.length_s

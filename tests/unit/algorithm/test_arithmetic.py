@@ -9,7 +9,8 @@ from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX
 from controller.algorithm.replica_calculator.pods import MetricError
 from controller.api.spec import Tolerance
 
-INFINITE, NAN = math.inf, math.nan
+INFINITE = math.inf
+NAN = math.nan
 
 
 @pytest.mark.parametrize(

@@ -163,7 +163,8 @@ def recompute_limited(reasons: Limit, replicas: int, spec: Spec) -> int:
 
 def recompute_desired(item: Replayed) -> int | None:
     """Recompute the desired replicas from the decision's details."""
-    decision, spec = item.decision, item.spec
+    decision = item.decision
+    spec = item.spec
     replicas = decision.replicas
     match decision.path:
         case Path.SCALE_UNREADABLE:
@@ -212,7 +213,8 @@ def groupings(decision: Decision) -> Iterator[Grouping]:
 
 
 def test_details_reproduce_decision() -> None:
-    paths, grouped = set(), 0
+    paths = set()
+    grouped = 0
     for item in decisions():
         paths.add(item.decision.path)
         assert recompute_desired(item) == item.decision.desired, item.place

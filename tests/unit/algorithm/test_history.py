@@ -45,9 +45,11 @@ def test_scale_event_reuses_last_outdated_slot(
 ) -> None:
     other = [event(5, -3600)]
     if change > 0:
-        past, after = history((3, -15), ups=events, downs=other), history((3, -15), ups=expected, downs=other)
+        past = history((3, -15), ups=events, downs=other)
+        after = history((3, -15), ups=expected, downs=other)
     else:
-        past, after = history((3, -15), ups=other, downs=events), history((3, -15), ups=other, downs=expected)
+        past = history((3, -15), ups=other, downs=events)
+        after = history((3, -15), ups=other, downs=expected)
     assert past.with_scale_event(change, monotonic_ns(), longest_s) == after
 
 

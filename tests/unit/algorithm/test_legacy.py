@@ -109,7 +109,8 @@ def test_status_has_rounded_means_and_no_conditions() -> None:
 
 
 def test_missing_pods_on_target_count_only_for_custom_metrics() -> None:
-    scale, pods = build.scale(4), build.pods(4)
+    scale = build.scale(4)
+    pods = build.pods(4)
     assert not sync(CPU, build.observation(scale, build.usage(500, 500), pods=pods)).decision.rescales
     custom = build.hpa(build.pods_metric(500), settings=LEGACY)
     assert sync(custom, build.observation(scale, build.samples(500, 500), pods=pods)).result.scaled_to == 2
@@ -143,7 +144,8 @@ def test_scale_errors_do_not_update_the_status() -> None:
 
 
 def test_default_policy_is_reported_once() -> None:
-    hpa, observed = build.hpa(build.cpu(80), settings=LEGACY), build.observation(build.scale(1), build.usage(800))
+    hpa = build.hpa(build.cpu(80), settings=LEGACY)
+    observed = build.observation(build.scale(1), build.usage(800))
     first = sync(hpa, observed)
     assert (first.events(), sync(hpa, observed, first.result.history).events()) == (["DefaultPolicy"], [])
 

@@ -23,7 +23,8 @@ def apply_limits(
     replicas_min: int | None = 1,
     replicas_max: int = 1000,
 ) -> Limit:
-    autoscaler, given = hpa(replicas_min=replicas_min, replicas_max=replicas_max), behavior(up=up, down=down)
+    autoscaler = hpa(replicas_min=replicas_min, replicas_max=replicas_max)
+    given = behavior(up=up, down=down)
     past = history(ups=ups, downs=downs)
     return limits.convert_desired_replicas_with_behavior_rate(wanted, replicas, past, autoscaler, given, monotonic_ns())
 
@@ -49,7 +50,9 @@ class Case:
     replicas_max: int = 1000
 
 
-UP, DOWN, WITHIN = "ScaleUpLimit", "ScaleDownLimit", "DesiredWithinRange"
+UP = "ScaleUpLimit"
+DOWN = "ScaleDownLimit"
+WITHIN = "DesiredWithinRange"
 DEFAULT_UP = DEFAULT_RULES_UP.policies
 DISABLED = "Disabled"
 

@@ -40,7 +40,8 @@ from tests.support.builders import (
 )
 from tests.support.syncs import Sync, sync
 
-SAME, DIFFERENT = True, False
+SAME = True
+DIFFERENT = False
 Pair = tuple[Sync, Sync, bool]
 
 
@@ -65,10 +66,13 @@ def run_failing(metric: MetricSpec, reading: Reading, *, pod_list: tuple[Pod, ..
 
 CPU = hpa(cpu(50), replicas_max=20)
 STEADY = usage(500, 500, 500)
-UP, DOWN = usage(900, 900, 900), usage(100, 100, 100)
-QUICK, SLOW = behavior(down=rules(by_pods(9), window_s=0)), behavior(down=rules(by_pods(1)), up=rules(by_pods(1)))
+UP = usage(900, 900, 900)
+DOWN = usage(100, 100, 100)
+QUICK = behavior(down=rules(by_pods(9), window_s=0))
+SLOW = behavior(down=rules(by_pods(1)), up=rules(by_pods(1)))
 UP_WINDOW = behavior(up=rules(by_pods(99), window_s=300))
-REFUSED, GONE = ReadFailure("refused"), ReadFailure("gone")
+REFUSED = ReadFailure("refused")
+GONE = ReadFailure("gone")
 
 ABLE: dict[str, Pair] = {
     "FailedGetScale, error": (run_sync(CPU, ScaleFailure("a")), run_sync(CPU, ScaleFailure("b")), DIFFERENT),
@@ -104,7 +108,8 @@ ABLE: dict[str, Pair] = {
     ),
 }
 
-SELECTOR, OTHER_SELECTOR = label_selector({"queue": "mail"}), label_selector({"queue": "chat"})
+SELECTOR = label_selector({"queue": "mail"})
+OTHER_SELECTOR = label_selector({"queue": "chat"})
 ZONES, ZONES_IN_ANOTHER_ORDER = (label_selector(None, ("zone", "In", zones)) for zones in (["a", "b"], ["b", "a"]))
 
 
@@ -364,7 +369,8 @@ PAIRS = [
 
 @pytest.mark.parametrize(("kind", "first", "other", "same"), PAIRS)
 def test_message_changes_with_relevant_inputs(kind: str, first: Sync, other: Sync, *, same: bool) -> None:
-    left, right = first.status.condition(kind), other.status.condition(kind)
+    left = first.status.condition(kind)
+    right = other.status.condition(kind)
     assert left is not None
     assert right is not None
     assert (left.status, left.reason) == (right.status, right.reason)

@@ -178,7 +178,8 @@ CASES = {
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
 def test_path_result(case: Case) -> None:
     outcome = sync(case.autoscaler, case.observed, PAST)
-    decision, result = outcome.decision, outcome.result
+    decision = outcome.decision
+    result = outcome.result
     assert (decision.path, decision.desired, decision.rescale_reason) == (case.path, case.desired, case.rescale_reason)
     assert outcome.reasons() == case.reasons
     assert outcome.events() == case.events

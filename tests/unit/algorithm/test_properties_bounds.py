@@ -60,7 +60,8 @@ def policy_limit(rules: Rules, past: History, replicas: int, *, upwards: bool) -
 @profile(60)
 @given(valid_inputs(BEHAVIORS))
 def test_desired_respects_policies(inputs: DrawnInputs) -> None:
-    decision, replicas = run_decide(inputs), current_replicas(inputs)
+    decision = run_decide(inputs)
+    replicas = current_replicas(inputs)
     assume(decision.path is Path.METRICS and not decision.lifted_to_min)
     assert decision.desired is not None
     given_behavior = inputs.autoscaler.spec.behavior
@@ -73,7 +74,8 @@ def test_desired_respects_policies(inputs: DrawnInputs) -> None:
 @profile(60)
 @given(valid_inputs(st.none()))
 def test_scale_down_is_unlimited_without_behavior(inputs: DrawnInputs) -> None:
-    decision, replicas = run_decide(inputs), current_replicas(inputs)
+    decision = run_decide(inputs)
+    replicas = current_replicas(inputs)
     assume(decision.path is Path.METRICS and decision.stabilization is not None and not decision.lifted_to_min)
     assert decision.desired is not None
     assert decision.stabilization is not None
@@ -123,9 +125,11 @@ def test_change_per_period_never_exceeds_policy(wanted: list[int], up: tuple[int
 
 def _sizes(autoscaler: Autoscaler, wanted: list[int], *, every_s: int) -> list[int]:
     """Return the initial replica count and the count after each sync."""
-    sizes, past = [10], history((0, -600))
+    sizes = [10]
+    past = history((0, -600))
     for index, count in enumerate(wanted):
-        observed, moment = observation_proposing((count,), sizes[-1]), now(index * every_s)
+        observed = observation_proposing((count,), sizes[-1])
+        moment = now(index * every_s)
         decision = decide(autoscaler, observed, past, moment)
         result = conclude(autoscaler, Status(), decision, Written() if decision.rescales else None, moment)
         past = result.history

@@ -53,7 +53,8 @@ def test_without_behavior_stabilization_only_raises(wanted: int, past: History) 
 @given(valid_inputs())
 def test_failed_metric_prevents_scale_down(inputs: DrawnInputs) -> None:
     decision = decide(inputs.autoscaler, inputs.observation, inputs.history, now())
-    evaluation, observed = decision.evaluation, inputs.observation.scale
+    evaluation = decision.evaluation
+    observed = inputs.observation.scale
     assert isinstance(observed, Scale)
     assume(evaluation is not None)
     assert evaluation is not None
@@ -75,7 +76,8 @@ class Plain:
 @st.composite
 def plain_metrics(draw: st.DrawFn, least: int = 0, most: int = 2500) -> Plain:
     """Draw a metric of any type, with all pods ready and equally loaded."""
-    replicas, used = draw(st.integers(1, 12)), draw(st.integers(least, most))
+    replicas = draw(st.integers(1, 12))
+    used = draw(st.integers(least, most))
     each = [used] * replicas
     choices: tuple[tuple[MetricSpec, Reading], ...] = (
         (cpu(average_milli=1000), usage(*each)),

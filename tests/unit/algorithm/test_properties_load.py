@@ -62,7 +62,9 @@ class PodLoads:
 @st.composite
 def pod_loads(draw: st.DrawFn) -> PodLoads:
     """Draw loads for at most one ready pod per replica."""
-    ready, unready, missing = draw(st.integers(1, 4)), draw(st.integers(0, 2)), draw(st.integers(0, 2))
+    ready = draw(st.integers(1, 4))
+    unready = draw(st.integers(0, 2))
+    missing = draw(st.integers(0, 2))
     replicas = ready + (draw(st.integers(0, 5)) if unready or missing else 0)
     before = tuple(draw(LOADS) for _ in range(ready + unready))
     after = tuple(load + draw(LOADS) for load in before)

@@ -33,7 +33,8 @@ from tests.support.builders import (
 )
 from tests.support.syncs import failure, proposal
 
-BY_POD, OF_APP = cpu(average_milli=100), container_metric("app", average_milli=100)
+BY_POD = cpu(average_milli=100)
+OF_APP = container_metric("app", average_milli=100)
 USED = {"app": {"cpu": 100}, "proxy": {"cpu": 50}}
 LACKING = {"app": {"cpu": 100}, "proxy": {"memory": 50}}
 

@@ -210,14 +210,17 @@ class Worker:
     """A queue worker with `minReplicas: 0`, which any controller may sync next."""
 
     def __init__(self) -> None:
-        self.replicas, self.status, self.minimum = 2, Status(), 0
+        self.replicas = 2
+        self.status = Status()
+        self.minimum = 0
 
     def sync(self, version: str, demand: int | None, flag: str = "") -> int:
         """Sync once and return the replicas. A demand of None makes the metric fail."""
         reading = b.series() if demand is None else b.series(demand * 10_000)
         observation = b.observation(b.scale(self.replicas), reading, status=self.status)
         result = run(version, b.hpa(QUEUE, replicas_min=self.minimum), observation, flag).result
-        self.status, self.replicas = result.status, self.replicas if result.scaled_to is None else result.scaled_to
+        self.status = result.status
+        self.replicas = self.replicas if result.scaled_to is None else result.scaled_to
         return self.replicas
 
 
@@ -227,7 +230,8 @@ VERSIONS = st.sampled_from(list(RELEASES))
 
 @given(st.lists(st.tuples(VERSIONS, st.sampled_from([0, 0, 3, None]), st.booleans()), max_size=8))
 def test_idle_target_wakes_after_any_takeover_handback_or_upgrade(steps: list[tuple[str, int | None, bool]]) -> None:
-    worker, previous = Worker(), ""
+    worker = Worker()
+    previous = ""
     for version, demand, is_builtin in steps:
         # The built-in controller itself strands an idle target if it is the first to sync after an upgrade.
         replicas = worker.sync(version, demand, BUILTIN if is_builtin and version == previous else "")

@@ -7,8 +7,10 @@ from controller.api.observed import Container, PodRequests
 from controller.api.spec import Gates
 from tests.support.builders import container, pod, pods, requests
 
-CPU_100, CPU_50 = container("a", {"cpu": 100}), container("b", {"cpu": 50})
-BARE, BARE_SIDECAR = container("bare", {}), container("bare", {}, restartable=True)
+CPU_100 = container("a", {"cpu": 100})
+CPU_50 = container("b", {"cpu": 50})
+BARE = container("bare", {})
+BARE_SIDECAR = container("bare", {}, restartable=True)
 
 
 def get_request(

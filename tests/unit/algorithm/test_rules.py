@@ -169,8 +169,10 @@ class Total:
     reported: int | None = None
 
 
-OBJECT, EXTERNAL = object_metric(value_milli=1000), external_metric(value_milli=1000)
-OBJECT_EACH, EXTERNAL_EACH = object_metric(average_milli=1000), external_metric(average_milli=1000)
+OBJECT = object_metric(value_milli=1000)
+EXTERNAL = external_metric(value_milli=1000)
+OBJECT_EACH = object_metric(average_milli=1000)
+EXTERNAL_EACH = external_metric(average_milli=1000)
 UNREADY = pods(3, ready="False")
 
 TOTALS = {

@@ -65,7 +65,8 @@ def test_changed_message_causes_write() -> None:
     assert needs_write(stored)
 
 
-A, B = condition("A", "True", since_s=-100), condition("B", "False", since_s=-50)
+A = condition("A", "True", since_s=-100)
+B = condition("B", "False", since_s=-50)
 
 
 def entry(condition_type: str, value: str, since_s: float, reason: str = "R", message: str = "m") -> Condition:

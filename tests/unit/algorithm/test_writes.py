@@ -29,7 +29,8 @@ from tests.support.builders import (
 )
 from tests.support.syncs import sync
 
-UP, DOWN = usage(900, 900, 900), usage(100, 100, 100)
+UP = usage(900, 900, 900)
+DOWN = usage(100, 100, 100)
 BEFORE = status(
     condition("AbleToScale", reason="ReadyForNewScale", since_s=-900),
     condition("ScalingLimited", "True", reason="TooManyReplicas", since_s=-900),
@@ -76,7 +77,8 @@ def test_failed_write() -> None:
     assert (outcome.status.replicas_current, outcome.status.replicas_desired) == (3, 5)
     assert outcome.status.last_scale_ns == wall_ns(-700)
     assert len(outcome.status.metrics) == 1
-    able, limited = outcome.status.condition("AbleToScale"), outcome.status.condition("ScalingLimited")
+    able = outcome.status.condition("AbleToScale")
+    limited = outcome.status.condition("ScalingLimited")
     assert able is not None
     assert limited is not None
     assert (able.status, able.reason, able.changed_ns) == ("False", "FailedUpdateScale", wall_ns())
@@ -117,7 +119,8 @@ def test_write_error_takes_precedence_over_metric_error() -> None:
 
 
 def test_scale_event_uses_time_after_write() -> None:
-    autoscaler, observed = hpa(cpu(50), behavior=behavior()), observation(scale(3), UP)
+    autoscaler = hpa(cpu(50), behavior=behavior())
+    observed = observation(scale(3), UP)
     decision = decide(autoscaler, observed, OLD, now())
     result = conclude(autoscaler, observed.status, decision, Written(), now(0.5))
     assert result.status.last_scale_ns == wall_ns(0.5)

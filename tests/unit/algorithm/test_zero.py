@@ -32,12 +32,14 @@ from tests.support.builders import (
 )
 from tests.support.syncs import sync
 
-OBJECT, EXTERNAL = object_metric(value_milli=1000), external_metric(value_milli=1000)
+OBJECT = object_metric(value_milli=1000)
+EXTERNAL = external_metric(value_milli=1000)
 ZEROED = status(condition("ScaledToZero"))
 NOT_ZEROED = status(condition("ScaledToZero", "False"))
 UNKNOWN = status(condition("ScaledToZero", "Unknown"))
 BLANK = status()
-ON, OFF = settings(scale_to_zero=True), settings()
+ON = settings(scale_to_zero=True)
+OFF = settings()
 
 
 @dataclass(frozen=True)

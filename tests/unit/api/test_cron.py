@@ -45,7 +45,8 @@ def test_last_match_agrees_with_a_ticking_clock_at_the_changes_of_all_zones() ->
         shown = [datetime.fromtimestamp(time_s, zone).replace(tzinfo=None) for time_s in times_s]
         for hour in {(shown[12].hour + offset) % 24 for offset in range(3)}:
             for expression, minutes in ((f"30 {hour} * * *", {30}), (f"*/15 {hour} * * *", {0, 15, 30, 45})):
-                expected_s, highest = None, shown[0]
+                expected_s = None
+                highest = shown[0]
                 for time_s, local in zip(times_s, shown, strict=True):
                     passed = [highest + step * MINUTE for step in range(15, (local - highest) // MINUTE + 1, 15)]
                     if expression.startswith("*"):
@@ -76,7 +77,8 @@ def test_last_match_agrees_with_cronsim_in_utc(expression: str, now_s: int) -> N
 
 
 def test_match_in_a_skipped_last_hour_of_the_day_is_found_years_later() -> None:
-    cron, zone = compile_cron("*/15 23 */27 3 6"), load_time_zone("America/Nuuk")
+    cron = compile_cron("*/15 23 */27 3 6")
+    zone = load_time_zone("America/Nuuk")
     assert cron.find_last_match(zone, to_unix_s("2030-01-01T00:00"))[0] == to_unix_s("2026-03-29T01:00")
 
 
@@ -96,8 +98,10 @@ def join_terms(*terms: str) -> st.SearchStrategy[str]:
     st.integers(2020, 2048),
 )
 def test_matching_days_agree_with_cronsim(days: str, weekdays: str, year: int) -> None:
-    expression, start = f"0 0 {days} * {weekdays}", datetime(year, 1, 1, tzinfo=UTC)
-    cron, parsed = compile_cron(expression), CronSim(expression, start)
+    expression = f"0 0 {days} * {weekdays}"
+    start = datetime(year, 1, 1, tzinfo=UTC)
+    cron = compile_cron(expression)
+    parsed = CronSim(expression, start)
     for day in (start + timedelta(days=offset) for offset in range(120)):
         is_match = cron.find_last_match(load_time_zone("UTC"), int(day.timestamp()))[0] == day.timestamp()
         assert is_match == parsed.match_day(day.date()), day

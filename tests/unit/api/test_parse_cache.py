@@ -6,7 +6,9 @@ from controller.api.parse_cache import cache_by_size
 def test_cache_evicts_by_input_size() -> None:
     calls: list[str] = []
     parse = cache_by_size(10_000)(calls.append)
-    large, other, oversized = "b" * 2000, "c" * 2000, "d" * 10_000
+    large = "b" * 2000
+    other = "c" * 2000
+    oversized = "d" * 10_000
     for text in (large, large, "a", other, oversized, "a", large):
         parse(text)
     assert calls == [large, "a", other, oversized, large]

@@ -7,7 +7,9 @@ import pytest
 from controller.api import quantity
 from controller.api.quantity import INT64_MAX, INT64_MIN, Format, Quantity, QuantityError, from_milli, parse
 
-DECIMAL, BINARY, EXPONENT = Format.DECIMAL_SI, Format.BINARY_SI, Format.DECIMAL_EXPONENT
+DECIMAL = Format.DECIMAL_SI
+BINARY = Format.BINARY_SI
+EXPONENT = Format.DECIMAL_EXPONENT
 
 # text: milli-units, canonical form, format
 READ = {

@@ -24,7 +24,8 @@ def test_default_settings() -> None:
     assert Settings() == settings()
 
 
-UP, DOWN = rules(tolerance=0.01), rules(tolerance=0.5)
+UP = rules(tolerance=0.01)
+DOWN = rules(tolerance=0.5)
 ZERO = rules(tolerance=0.0)
 
 TOLERANCES: dict[str, tuple[Behavior | None, bool, tuple[float, float]]] = {

@@ -116,7 +116,8 @@ def test_control_characters_are_escaped() -> None:
 
 
 def test_data_age_includes_origin() -> None:
-    usual, by_query = usage(*[900] * PODS), msgspec.structs.replace(series(15_000), origin="annotation")
+    usual = usage(*[900] * PODS)
+    by_query = msgspec.structs.replace(series(15_000), origin="annotation")
     elsewhere = msgspec.structs.replace(series(15_000), timestamp_ns=None, origin="prometheus")
     external = external_metric(average_milli=1000)
     autoscaler = hpa(cpu(60), external, external, replicas_max=100)

@@ -158,6 +158,7 @@ def test_lines_fit_width(width: int) -> None:
 
 
 def test_foreign_write_is_rescale_only_with_new_scale_time() -> None:
-    before, after = Status(2, 2, 1), Status(2, 5, 2)
+    before = Status(2, 2, 1)
+    after = Status(2, 5, 2)
     assert ForeignWrite("kcm", before, after, 0).change == 3
     assert ForeignWrite("kcm", before, Status(2, 5, 1), 0).change == 0

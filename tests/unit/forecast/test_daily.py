@@ -17,7 +17,8 @@ HPA = hpa(cpu(70), replicas_max=20)
 
 def test_floor_leads_daily_peak_despite_gaps_and_single_spikes() -> None:
     load = daily_peak(5)
-    load[500:700], load[1500:1510] = [math.nan] * 200, [50] * 10
+    load[500:700] = [math.nan] * 200
+    load[1500:1510] = [50] * 10
     floors = build_plan(HPA, [load], 3 * MINUTE_NS).floors
     assert floors == (1,) * 581 + (7,) * 94 + (1,) * 765
 
@@ -48,6 +49,7 @@ def test_future_samples_change_no_earlier_decision() -> None:
         steps = Simulation(autoscaler, model, 1).steps((cut + 10) * MINUTE_NS)
         return [(step.decision.desired, step.decision.effects) for step in steps]
 
-    idle, busy = decide(0), decide(20)
+    idle = decide(0)
+    busy = decide(20)
     assert idle[:-1] == busy[:-1]
     assert (idle[-2][0], idle[-1][0], busy[-1][0]) == (7, 7, 14), "the floor is active, and does not limit a scale-up"

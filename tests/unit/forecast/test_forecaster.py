@@ -109,7 +109,8 @@ async def test_skips_metric_without_history(monkeypatch: pytest.MonkeyPatch) -> 
 @pytest.mark.looptime(noop_cycles=1)
 async def test_scales_as_usual_until_prometheus_recovers(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster(monkeypatch, "enforce")
-    cluster.is_down, cluster.demand["web"] = True, 4
+    cluster.is_down = True
+    cluster.demand["web"] = 4
     async with cluster.run_controller(*FLAGS):
         await asyncio.sleep(30)
         assert cluster.replicas("web") == 4

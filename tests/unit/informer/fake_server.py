@@ -72,7 +72,8 @@ class MemoryServer:
 
     def swap(self, first: FakeObject, second: FakeObject) -> None:
         """Update both objects, and send the events in reverse order."""
-        earlier, later = Put(first, self._next()), Put(second, self._next())
+        earlier = Put(first, self._next())
+        later = Put(second, self._next())
         self._things |= {first.name: first, second.name: second}
         self._send(later)
         self._send(earlier)
@@ -84,7 +85,8 @@ class MemoryServer:
 
     def restore(self, *things: FakeObject) -> None:
         """Simulate an etcd restore, which resets the resourceVersion."""
-        self._version, self._things = 1, {}
+        self._version = 1
+        self._things = {}
         self._log.clear()
         self.put(*things)
 

@@ -66,7 +66,8 @@ def apply_changes(
     script: list[tuple[str, list[WatchedPod]]], check: Callable[[PodStore, PodsByKey], None] = lambda *_: None
 ) -> tuple[PodStore, PodsByKey]:
     """Apply the changes, calling `check` before each, and return the store and its expected contents."""
-    store, known = PodStore(), PodsByKey()
+    store = PodStore()
+    known = PodsByKey()
     for action, items in script:
         check(store, known)
         match action:
@@ -118,7 +119,8 @@ def test_hpas_overlap_when_selectors_match_a_common_pod(
     pod_script: list[tuple[str, list[WatchedPod]]],
     subject: tuple[str, str],
 ) -> None:
-    index, stored = SelectorIndex(), dict[tuple[str, str], Selector | None]()
+    index = SelectorIndex()
+    stored = dict[tuple[str, str], Selector | None]()
     for action, hpa, selector in script:
         match action:
             case "register":
@@ -202,7 +204,8 @@ def test_overlap_check_evaluates_only_candidate_selectors() -> None:
 
 
 def test_overlap_requires_a_pod_in_any_phase() -> None:
-    index, store = SelectorIndex(), PodStore()
+    index = SelectorIndex()
+    store = PodStore()
     for name in ("api", "web"):
         index.register("shop", name)
         index.store("shop", name, selectors.parse("app=web"))
@@ -241,7 +244,8 @@ def test_staged_pods_are_invisible_before_commit() -> None:
     store = PodStore()
     for namespace in NAMESPACES:
         store.put(watched_pod("old", namespace=namespace))
-    staged, abandoned = store.begin_replace(), store.begin_replace()
+    staged = store.begin_replace()
+    abandoned = store.begin_replace()
     for item in (watched_pod("new"), watched_pod("gone again"), watched_pod("gone again", namespace="bank")):
         staged.put(item)
         abandoned.put(item)
@@ -277,7 +281,8 @@ def assert_found(index: SelectorIndex, stored: dict[str, str]) -> None:
 
 
 def test_selector_index_follows_updates_and_deletions() -> None:
-    index, stored = SelectorIndex(), {f"hpa-{number}": text for number, text in enumerate(SELECTORS)}
+    index = SelectorIndex()
+    stored = {f"hpa-{number}": text for number, text in enumerate(SELECTORS)}
     for name, text in stored.items():
         index.register("shop", name)
         index.store("shop", name, selectors.parse(text))

@@ -26,7 +26,9 @@ from tests.unit.informer.fake_server import FakeObject, MemoryServer, WatchReque
 
 pytestmark = pytest.mark.looptime
 
-A, B, C = FakeObject("a"), FakeObject("b"), FakeObject("c")
+A = FakeObject("a")
+B = FakeObject("b")
+C = FakeObject("c")
 
 
 class RecordingHandler:

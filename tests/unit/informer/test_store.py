@@ -31,14 +31,17 @@ class Mirror:
 
 
 def build_store() -> tuple[Store[FakeObject], Mirror]:
-    store, mirror = Store[FakeObject](lambda thing: thing.name), Mirror()
+    store = Store[FakeObject](lambda thing: thing.name)
+    mirror = Mirror()
     store.add_event_handler(mirror)
     return store, mirror
 
 
 def test_namespace_replace_leaves_other_namespaces_alone() -> None:
     store, mirror = build_store()
-    old, other, new = FakeObject("shop/old", 1), FakeObject("shop-2/old", 1), FakeObject("shop/new", 1)
+    old = FakeObject("shop/old", 1)
+    other = FakeObject("shop-2/old", 1)
+    new = FakeObject("shop/new", 1)
     relist(store, [old, other])
     relist(NamespaceStore(store, "shop"), [new])
     assert set(store) == {other, new}

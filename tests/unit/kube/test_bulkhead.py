@@ -61,7 +61,8 @@ class Source:
 async def test_healthy_queries_recover(
     *, permits: int, timeout_s: float, group: Hashable, hanging: int, recovery_s: float, spread_s: float
 ) -> None:
-    source, healthy = Source(Bulkhead(permits, timeout_s), hanging, group), range(hanging, hanging + 10)
+    source = Source(Bulkhead(permits, timeout_s), hanging, group)
+    healthy = range(hanging, hanging + 10)
     async with running(*(source.poll(key, spread_s) for key in range(healthy.stop))):
         await asyncio.sleep(recovery_s + 3 * PERIOD_S)
     assert max(source.last_disturbed_s.get(key, 0) for key in healthy) <= recovery_s

@@ -66,7 +66,8 @@ async def test_concurrent_callers_share_one_failure(monkeypatch: pytest.MonkeyPa
 
 
 async def test_shared_refresh_does_not_wait_behind_the_requests_of_one_tenant(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, loop = Server(monkeypatch, 404), asyncio.get_running_loop()
+    server = Server(monkeypatch, 404)
+    loop = asyncio.get_running_loop()
     server.documents.update(DOCUMENTS)
 
     async def look_up(namespace: str, group: str) -> float:

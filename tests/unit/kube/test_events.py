@@ -101,7 +101,8 @@ async def test_long_hpa_name_gives_valid_event_name(monkeypatch: pytest.MonkeyPa
 async def test_transient_error_is_retried_with_original_timestamps(
     monkeypatch: pytest.MonkeyPatch, status: int
 ) -> None:
-    events, start_ns = Harness(monkeypatch, *[StubResponse(status=status)] * 2), LoopClock().now().wall_ns
+    events = Harness(monkeypatch, *[StubResponse(status=status)] * 2)
+    start_ns = LoopClock().now().wall_ns
     await events.emit("a", "b")
     assert [body["message"] for body in events.bodies] == [*"aaab"]
     assert {body["lastTimestamp"] for body in events.bodies} == {format_rfc3339(start_ns)}

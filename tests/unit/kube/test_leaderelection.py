@@ -118,7 +118,8 @@ async def test_at_most_one_replica_can_write_under_random_faults(monkeypatch: py
         await asyncio.sleep(0.25)
         assert sum(map(can_write, leases)) <= 1
         server.down = rng.random() < (0.9 if server.down else 0.02)
-    server.down, server.rng = False, None
+    server.down = False
+    server.rng = None
     await asyncio.sleep(60)
     assert sum(map(can_write, leases)) == 1
     for task in tasks:
@@ -127,7 +128,8 @@ async def test_at_most_one_replica_can_write_under_random_faults(monkeypatch: py
 
 
 async def test_outage_longer_than_renew_deadline_starts_new_term(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
+    server = LeaseServer(monkeypatch)
+    lease = build_elector("a")
     task = asyncio.create_task(lease.run(server.client))
     await asyncio.sleep(60)
     assert can_write(lease)
@@ -145,7 +147,8 @@ async def test_outage_longer_than_renew_deadline_starts_new_term(monkeypatch: py
 
 
 async def test_failure_to_create_lease_is_logged(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
+    server = LeaseServer(monkeypatch)
+    lease = build_elector("a")
     server.has_namespace = False
     with capture_logs() as logs:
         task = asyncio.create_task(lease.run(server.client))
@@ -174,7 +177,8 @@ async def test_lost_renewal_response_does_not_interrupt_leadership(
 
 
 async def test_retry_period_counts_from_start_of_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
+    server = LeaseServer(monkeypatch)
+    lease = build_elector("a")
     server.writes_wait_s = 1.5
     task = asyncio.create_task(lease.run(server.client))
     await asyncio.sleep(60)
@@ -183,7 +187,9 @@ async def test_retry_period_counts_from_start_of_attempt(monkeypatch: pytest.Mon
 
 
 async def test_standby_takes_over_only_after_lease_expires(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, first, second = LeaseServer(monkeypatch), build_elector("a"), build_elector("b")
+    server = LeaseServer(monkeypatch)
+    first = build_elector("a")
+    second = build_elector("b")
     holding = asyncio.create_task(first.run(server.client))
     await asyncio.sleep(1)
     waiting = asyncio.create_task(second.run(server.client))
@@ -199,7 +205,9 @@ async def test_standby_takes_over_only_after_lease_expires(monkeypatch: pytest.M
 
 
 async def test_released_lease_is_acquired_and_deleted_lease_is_recreated(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, first, second = LeaseServer(monkeypatch), build_elector("a"), build_elector("b")
+    server = LeaseServer(monkeypatch)
+    first = build_elector("a")
+    second = build_elector("b")
     holding = asyncio.create_task(first.run(server.client))
     await asyncio.sleep(1)
     holding.cancel()
@@ -216,7 +224,8 @@ async def test_released_lease_is_acquired_and_deleted_lease_is_recreated(monkeyp
 
 
 async def test_time_spent_suspended_counts_towards_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
-    clock, server = LoopClock(), LeaseServer(monkeypatch)
+    clock = LoopClock()
+    server = LeaseServer(monkeypatch)
     lease = LeaderElector(LeaseSettings("default", "lock", "a"), clock, half)
     task = asyncio.create_task(lease.run(server.client))
     await asyncio.sleep(1)
@@ -236,7 +245,8 @@ async def wait_until_leading(lease: LeaderElector) -> None:
 
 @pytest.mark.parametrize("shard", [None, Shard(0, 2)])
 async def test_release_is_reported_as_shutdown(monkeypatch: pytest.MonkeyPatch, shard: Shard | None) -> None:
-    server, settings = LeaseServer(monkeypatch), LeaseSettings("default", "lock", "a")
+    server = LeaseServer(monkeypatch)
+    settings = LeaseSettings("default", "lock", "a")
     lease = ShardElector(settings, shard, LoopClock(), half) if shard else build_elector("a")
     async with running(lease.run(server.client)):
         await asyncio.sleep(1)
@@ -246,7 +256,9 @@ async def test_release_is_reported_as_shutdown(monkeypatch: pytest.MonkeyPatch, 
 
 
 async def test_release_by_standby_keeps_holder(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, first, second = LeaseServer(monkeypatch), build_elector("a"), build_elector("b")
+    server = LeaseServer(monkeypatch)
+    first = build_elector("a")
+    second = build_elector("b")
     async with running(first.run(server.client)):
         await asyncio.sleep(1)
         async with running(second.run(server.client)):
@@ -269,7 +281,8 @@ async def test_transitions_increase_per_holder_but_not_per_renewal(monkeypatch: 
 
 
 async def test_standby_honors_duration_of_holder(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, second = LeaseServer(monkeypatch), build_elector("b")
+    server = LeaseServer(monkeypatch)
+    second = build_elector("b")
     first = LeaderElector(LeaseSettings("default", "lock", "a", duration_s=60, renew_deadline_s=40), LoopClock(), half)
     async with running(first.run(server.client)):
         await asyncio.sleep(1)
@@ -280,7 +293,8 @@ async def test_standby_honors_duration_of_holder(monkeypatch: pytest.MonkeyPatch
 
 
 async def test_lease_without_duration_is_not_acquired_immediately(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, second = LeaseServer(monkeypatch), build_elector("b")
+    server = LeaseServer(monkeypatch)
+    second = build_elector("b")
     server.stored = {"metadata": {"resourceVersion": "0"}, "spec": {"holderIdentity": "a"}}
     async with running(second.run(server.client)):
         await asyncio.sleep(10)
@@ -288,7 +302,8 @@ async def test_lease_without_duration_is_not_acquired_immediately(monkeypatch: p
 
 
 async def test_deadline_counts_from_before_request(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
+    server = LeaseServer(monkeypatch)
+    lease = build_elector("a")
     server.latency_s = 2
     async with running(lease.run(server.client)):
         await wait_until_leading(lease)
@@ -298,7 +313,8 @@ async def test_deadline_counts_from_before_request(monkeypatch: pytest.MonkeyPat
 
 
 async def test_renewal_after_gap_starts_new_term(monkeypatch: pytest.MonkeyPatch) -> None:
-    clock, server = LoopClock(), LeaseServer(monkeypatch)
+    clock = LoopClock()
+    server = LeaseServer(monkeypatch)
     lease = LeaderElector(LeaseSettings("default", "lock", "a"), clock, half)
     async with running(lease.run(server.client)):
         await wait_until_leading(lease)
@@ -309,7 +325,8 @@ async def test_renewal_after_gap_starts_new_term(monkeypatch: pytest.MonkeyPatch
 
 
 async def test_run_ends_after_release(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
+    server = LeaseServer(monkeypatch)
+    lease = build_elector("a")
     async with running(lease.run(server.client)) as [task]:
         await wait_until_leading(lease)
         await lease.release(server.client)
@@ -321,7 +338,8 @@ async def test_run_ends_after_release(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_release_succeeds_after_lost_renewal_response(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
+    server = LeaseServer(monkeypatch)
+    lease = build_elector("a")
     async with running(lease.run(server.client)):
         await wait_until_leading(lease)
         server.responses_lost = 1
@@ -333,7 +351,8 @@ async def test_release_succeeds_after_lost_renewal_response(monkeypatch: pytest.
 
 @pytest.mark.parametrize("holder", ["a", "b"])
 async def test_release_reads_lease_if_version_is_unknown(monkeypatch: pytest.MonkeyPatch, holder: str) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
+    server = LeaseServer(monkeypatch)
+    lease = build_elector("a")
     async with running(lease.run(server.client)):
         await wait_until_leading(lease)
         server.set_holder(holder)
@@ -346,7 +365,8 @@ async def test_release_reads_lease_if_version_is_unknown(monkeypatch: pytest.Mon
 
 
 async def test_release_does_not_evict_new_holder(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
+    server = LeaseServer(monkeypatch)
+    lease = build_elector("a")
     async with running(lease.run(server.client)):
         await wait_until_leading(lease)
         server.set_holder("b")
@@ -356,7 +376,9 @@ async def test_release_does_not_evict_new_holder(monkeypatch: pytest.MonkeyPatch
 
 
 async def test_health_lines_explain_why_replica_is_not_leading(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, first, second = LeaseServer(monkeypatch), build_elector("a"), build_elector("b")
+    server = LeaseServer(monkeypatch)
+    first = build_elector("a")
+    second = build_elector("b")
     assert list(map(str, first.get_health_notes())) == ["[i]not leading: no replica holds the Lease"]
     async with running(first.run(server.client), second.run(server.client)):
         await wait_until_leading(first)
@@ -369,10 +391,8 @@ async def test_health_lines_explain_why_replica_is_not_leading(monkeypatch: pyte
 
 
 async def test_renewal_and_release_preserve_other_fields(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = (
-        LeaseServer(monkeypatch),
-        LeaderElector(LeaseSettings("default", "lock", "a", annotations={"modes": "new"}), LoopClock(), half),
-    )
+    server = LeaseServer(monkeypatch)
+    lease = LeaderElector(LeaseSettings("default", "lock", "a", annotations={"modes": "new"}), LoopClock(), half)
     owners = [{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": "u", "controller": True}]
     metadata = {
         "name": "lock",
@@ -388,7 +408,8 @@ async def test_renewal_and_release_preserve_other_fields(monkeypatch: pytest.Mon
     async with running(lease.run(server.client)):
         await wait_until_leading(lease)
         await asyncio.sleep(10)
-        renewed, version = server.stored, server.version
+        renewed = server.stored
+        version = server.version
         await lease.release(server.client)
     assert server.version > version > 2
     for stored, holder in ((renewed, "a"), (server.stored, "")):
@@ -402,7 +423,8 @@ async def test_renewal_and_release_preserve_other_fields(monkeypatch: pytest.Mon
 
 
 async def test_renewal_takes_one_request(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
+    server = LeaseServer(monkeypatch)
+    lease = build_elector("a")
     async with running(lease.run(server.client)):
         await wait_until_leading(lease)
         await asyncio.sleep(30)
@@ -412,7 +434,9 @@ async def test_renewal_takes_one_request(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 async def test_loser_of_create_race_stands_by(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, first, second = LeaseServer(monkeypatch), build_elector("a"), build_elector("b")
+    server = LeaseServer(monkeypatch)
+    first = build_elector("a")
+    second = build_elector("b")
     server.writes_wait_s = 0.1  # Both replicas read before either creates the Lease.
     async with running(second.run(server.client)), running(first.run(server.client)):
         await asyncio.sleep(10)
@@ -423,8 +447,10 @@ async def test_loser_of_create_race_stands_by(monkeypatch: pytest.MonkeyPatch) -
 
 
 async def test_lease_without_spec_is_acquired(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, lease = LeaseServer(monkeypatch), build_elector("a")
-    server.version, server.stored = 1, {"metadata": {"resourceVersion": "1"}}
+    server = LeaseServer(monkeypatch)
+    lease = build_elector("a")
+    server.version = 1
+    server.stored = {"metadata": {"resourceVersion": "1"}}
     async with running(lease.run(server.client)):
         await wait_until_leading(lease)
 

@@ -28,7 +28,9 @@ class Server:
     """Responds with a fixed status, except that `/hang` never responds."""
 
     def __init__(self, status: int = 200, retry_after: str = "") -> None:
-        self._status, self._headers, self._start_s = status, {"Retry-After": retry_after}, now_s()
+        self._status = status
+        self._headers = {"Retry-After": retry_after}
+        self._start_s = now_s()
         self.times_s: list[float] = []
         self.paths: list[str] = []
 
@@ -45,7 +47,8 @@ class Server:
 async def test_retry_after_is_honored_within_timeout(
     monkeypatch: pytest.MonkeyPatch, status: int, retry_after: str, attempts: int
 ) -> None:
-    server, recorder = Server(status, retry_after), Recorder()
+    server = Server(status, retry_after)
+    recorder = Recorder()
     with pytest.raises((errors.Throttled, errors.ServerFailure)):
         await stub_client(monkeypatch, server, recorder=recorder).get("/x", RequestClass.SCALE)
     assert server.times_s == pytest.approx([2.1 * attempt for attempt in range(attempts)])
@@ -72,7 +75,8 @@ async def test_may_send_is_checked_before_retry(monkeypatch: pytest.MonkeyPatch)
 
 
 async def test_standby_sends_only_reads_leases_and_reviews(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, leadership = Server(), FakeLeadership()
+    server = Server()
+    leadership = FakeLeadership()
     leadership.leading = False
     client = stub_client(monkeypatch, server, leadership=leadership)
     await client.get("/read", RequestClass.SCALE)
@@ -117,7 +121,8 @@ async def test_throttled_write_times_out_in_queue(monkeypatch: pytest.MonkeyPatc
 
 
 def test_backoff_doubles_resets_and_caps_retry_after() -> None:
-    time_s, state = 0.0, tenacity.RetryCallState(tenacity.Retrying(), None, (), {})
+    time_s = 0.0
+    state = tenacity.RetryCallState(tenacity.Retrying(), None, (), {})
     backoff = ExponentialBackoff(half, lambda: time_s, max_s=4)
     assert [backoff(state) for _ in range(5)] == pytest.approx([1.2, 2.4, 4.8, 6, 6])
     time_s += 121

@@ -13,7 +13,8 @@ NEVER_READY = {"lab.hpa-controller.io/trouble": "unready"}
 def is_rolled_out(sim: Simulator, name: str = "web") -> bool:
     """Return whether `kubectl rollout status` would report success."""
     result = sim.cluster.get(DEPLOYMENTS, name)
-    status, desired = result["status"], result["spec"]["replicas"]
+    status = result["status"]
+    desired = result["spec"]["replicas"]
     counts = [status.get(key, 0) for key in ("replicas", "updatedReplicas", "availableReplicas")]
     return status.get("observedGeneration", 0) >= result["metadata"]["generation"] and counts == [desired] * 3
 

@@ -96,7 +96,8 @@ def test_service_distributes_requests_over_ready_pods() -> None:
 
 def test_requests_beyond_cpu_limit_are_unserved() -> None:
     service = Service(RATE, cpu_per_request="10m", idle_cpu="0")
-    work, total = PodCounters(), LoadStats()
+    work = PodCounters()
+    total = LoadStats()
     serve(service, 100, 1.0, [(pod(limit="500m"), True, work)], total)
     assert (work.cpu_s, work.requests, total.unserved) == (0.5, 50, 50)
     serve(service, 100, 1.0, [], total)
@@ -127,7 +128,8 @@ def test_equivalent_load_scales_metric_targets() -> None:
     assert compute_usage([cpu], pod(requests={"cpu": "500m"}), 3, 3)["app"]["cpu"] == pytest.approx(0.3)
     memory = ResourceMetric("memory", Target(average_value_milli=100_000))
     assert compute_usage([memory], pod(), 6, 3)["app"]["memory"] == pytest.approx(200)
-    name, average = MetricIdentifier("m"), Target("AverageValue", average_value_milli=10_000)
+    name = MetricIdentifier("m")
+    average = Target("AverageValue", average_value_milli=10_000)
     assert compute_metric_value(PodsMetric(name, average), 6, 3) == 20
     assert compute_metric_value(ExternalMetric(name, average), 6, 3) == 60
     total = ObjectMetric(name, Reference("Service", "a"), Target("Value", value_milli=10_000, average_value_milli=1))

@@ -87,14 +87,16 @@ def test_rollout_completes_within_bounds(desired: int, surge: int, unavailable: 
     start = old = min(old, desired + limits.surge)
     new = available = 0
     for _ in range(4 * (desired + old) + 4):
-        part, before = ReplicaSetState("new", new, available, 1), ReplicaSetState("old", old, old, 0)
+        part = ReplicaSetState("new", new, available, 1)
+        before = ReplicaSetState("old", old, old, 0)
         grown = compute_new_size(desired, limits, part, [part, before])
         shrunk = compute_old_sizes(desired, limits, part, [before]).get("old", old) if grown == new else old
         assert grown + shrunk <= max(desired + limits.surge, start)
         assert available + shrunk >= min(start, desired - limits.unavailable)
         # One new pod becomes available per step.
         available = min(grown, available + 1)
-        new, old = grown, shrunk
+        new = grown
+        old = shrunk
     assert (new, old) == (desired, 0)
 
 

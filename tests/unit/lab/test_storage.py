@@ -14,7 +14,8 @@ def test_get_returns_copy(cluster: Cluster) -> None:
 
 
 def test_snapshot_restores_past_revisions(cluster: Cluster) -> None:
-    store, resource = cluster.backend.store, cluster.registry.get("configmaps")
+    store = cluster.backend.store
+    resource = cluster.registry.get("configmaps")
     states = {}
     for step in range(6):
         if step % 3 == 2:

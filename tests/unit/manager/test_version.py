@@ -68,7 +68,8 @@ async def test_upgrade_enables_scale_to_zero_and_survives_response_from_old_serv
 @pytest.mark.parametrize("flags", [[], ["--feature-gates=HPAScaleToZero=true"]])
 @pytest.mark.parametrize("path", [["v1.36.3", "v1.37.3"], ["v1.37.3"]])
 async def test_idle_target_wakes_after_upgrade(cluster: StubCluster, flags: list[str], path: list[str]) -> None:
-    cluster.version, cluster.demand["web"] = "v1.35.4", 0
+    cluster.version = "v1.35.4"
+    cluster.demand["web"] = 0
     async with cluster.run_controller(NO_STABILIZATION, *flags):
         for version in (cluster.version, *path):
             cluster.version = version
@@ -88,13 +89,16 @@ async def test_idle_target_wakes_after_interrupted_scale_to_zero_and_restart(
         cluster.rejects_statuses = loses_status
         return code
 
-    cluster.version, cluster.after_scale = version, interrupt
+    cluster.version = version
+    cluster.after_scale = interrupt
     async with cluster.run_controller(NO_STABILIZATION):
         await asyncio.sleep(20)
         cluster.demand["web"] = 0
         await asyncio.sleep(15)  # Exactly one sync, so that the restart precedes any repair.
     assert cluster.replicas("web") == 0
-    cluster.demand["web"], cluster.rejects_statuses, cluster.after_scale = 3, False, lambda: 200
+    cluster.demand["web"] = 3
+    cluster.rejects_statuses = False
+    cluster.after_scale = lambda: 200
     async with cluster.run_controller():
         await asyncio.sleep(31)
     assert cluster.replicas("web") == 3
@@ -107,7 +111,9 @@ async def test_idle_target_wakes_after_interrupted_scale_to_zero_and_restart(
 async def test_scale_to_zero_waits_for_status_that_waking_needs(
     cluster: StubCluster, version: str, flags: list[str], expected: int
 ) -> None:
-    cluster.version, cluster.demand["web"], cluster.rejects_statuses = version, 0, True
+    cluster.version = version
+    cluster.demand["web"] = 0
+    cluster.rejects_statuses = True
     async with cluster.run_controller(NO_STABILIZATION, *flags):
         await asyncio.sleep(46)
         assert cluster.replicas("web") == expected

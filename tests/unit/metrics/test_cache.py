@@ -48,7 +48,8 @@ async def test_failure_is_shared_but_not_cached() -> None:
 @pytest.mark.looptime
 async def test_cancelled_caller_does_not_cancel_read() -> None:
     harness = Harness()
-    first, second = asyncio.create_task(harness.cache.get("a")), asyncio.create_task(harness.cache.get("a"))
+    first = asyncio.create_task(harness.cache.get("a"))
+    second = asyncio.create_task(harness.cache.get("a"))
     await asyncio.sleep(0.5)
     first.cancel()
     assert await second == "a 1"

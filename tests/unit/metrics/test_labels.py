@@ -6,7 +6,8 @@ from controller.metrics.prometheus.mapper import LabelMapping, MappingError, Res
 from controller.metrics.prometheus.rules import LABEL_FIELDS, GroupResource, ResourceMapping
 from controller.metrics.prometheus.templates import Template
 
-PODS, DEPLOYMENTS = GroupResource("", "pods"), GroupResource("apps", "deployments")
+PODS = GroupResource("", "pods")
+DEPLOYMENTS = GroupResource("apps", "deployments")
 NAMES = ResourceNames([ResourceName("", "pods", "pod"), ResourceName("apps", "deployments", "deployment")])
 
 

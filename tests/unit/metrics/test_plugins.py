@@ -154,10 +154,12 @@ async def test_hanging_queries_do_not_block_healthy_query(
     monkeypatch: pytest.MonkeyPatch, *, has_own_timeout: bool
 ) -> None:
     """The plug-in's thread cannot use virtual time, so the test moves the controller's clock forward."""
-    loop, offset_s = asyncio.get_running_loop(), 0.0
+    loop = asyncio.get_running_loop()
+    offset_s = 0.0
     real_time_s = loop.time
     monkeypatch.setattr(loop, "time", lambda: real_time_s() + offset_s)
-    healthy, hanging = external_query("healthy"), [external_query(f"hanging{i}") for i in range(PERMITS)]
+    healthy = external_query("healthy")
+    hanging = [external_query(f"hanging{i}") for i in range(PERMITS)]
     release = concurrent.futures.Future[None]()
     started = threading.Semaphore(0)
 

@@ -84,7 +84,8 @@ async def test_failed_first_read_fails_all_waiters() -> None:
 async def test_cancelled_caller_does_not_cancel_read() -> None:
     reader = SlowReader()
     cached = reader.cached()
-    first, second = asyncio.create_task(cached.get()), asyncio.create_task(cached.get())
+    first = asyncio.create_task(cached.get())
+    second = asyncio.create_task(cached.get())
     await asyncio.sleep(1)
     first.cancel()
     async with asyncio.timeout(5):

@@ -18,7 +18,8 @@ from tests.support.builders import wall_ns
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-CPU, MEMORY = 4, 8
+CPU = 4
+MEMORY = 8
 """The line numbers of the two rules."""
 RULES = """
 resourceRules:

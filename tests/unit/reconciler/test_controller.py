@@ -259,7 +259,8 @@ async def test_standby_scales_within_one_period_of_becoming_leader() -> None:
 
 @pytest.mark.parametrize("is_graceful", [True, False])
 async def test_shutdown_cancels_reads_and_finishes_writes_only_if_graceful(*, is_graceful: bool) -> None:
-    fixture, tasks_before = emulate(), other_tasks()
+    fixture = emulate()
+    tasks_before = other_tasks()
     fixture.scales.write_s = 4
     async with fixture.run_workers() as workers:
         create(fixture, usage_milli=200)

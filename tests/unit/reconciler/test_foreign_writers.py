@@ -43,7 +43,8 @@ async def test_event_names_writer_and_fix() -> None:
 @pytest.mark.parametrize("order", [1, -1])
 async def test_latest_writer_is_reported_regardless_of_managed_fields_order(order: int) -> None:
     fixture = build_overloaded()
-    earlier, later = StatusWrite("earlier", "2026-01-01T00:00:01Z"), StatusWrite("later", "2026-01-01T00:00:05Z")
+    earlier = StatusWrite("earlier", "2026-01-01T00:00:01Z")
+    later = StatusWrite("later", "2026-01-01T00:00:05Z")
     written = msgspec.structs.replace(autoscaler(), version="2", foreign_writes=(earlier, later)[::order])
     fixture.autoscalers.put(written)
     await fixture.sync()
@@ -213,7 +214,8 @@ async def test_deleted_hpa_is_no_longer_reported() -> None:
 
 
 async def test_zero_silence_period_disables_blocking() -> None:
-    sink, orders = FakeRecorder(ControllerFixture().journal), ModeStore(Modes())
+    sink = FakeRecorder(ControllerFixture().journal)
+    orders = ModeStore(Modes())
     detector = ForeignWriterDetector(LoopClock(), sink, orders, FakeLeadership(), shadow=False, silence_ns=0)
     before = autoscaler()
     after = msgspec.structs.replace(before, foreign_writes=(StatusWrite("kcm", "2026-01-01T00:00:00Z"),))

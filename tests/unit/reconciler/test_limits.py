@@ -142,7 +142,9 @@ def test_metrics_without_container_samples_fit_a_large_workload() -> None:
 @pytest.mark.looptime
 @pytest.mark.parametrize("last", ["!z", "z"], ids=["all match", "none match"])
 async def test_selector_matching_is_paced(monkeypatch: pytest.MonkeyPatch, last: str) -> None:
-    fixture, checks, matches = ControllerFixture(), Counter[int](), Selector.matches
+    fixture = ControllerFixture()
+    checks = Counter[int]()
+    matches = Selector.matches
 
     def count(selector: Selector, labels: Mapping[str, str]) -> bool:
         checks[int(now_s() * 10)] += len(selector.requirements)
@@ -163,7 +165,8 @@ async def test_selector_matching_is_paced(monkeypatch: pytest.MonkeyPatch, last:
 
 @pytest.mark.looptime
 async def test_hanging_writes_of_one_namespace_leave_workers_for_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    fixture, recovered = ControllerFixture(), asyncio.Event()
+    fixture = ControllerFixture()
+    recovered = asyncio.Event()
     write = fixture.statuses.write
 
     async def hang(hpa: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> str:

@@ -118,7 +118,8 @@ def test_invalid_mode_is_logged_with_key_and_value() -> None:
 
 def test_invalid_mode_affects_only_its_namespace() -> None:
     store = ModeStore(parse_modes({"mode.shop": "freeze", "mode.bank": "frozn"}))
-    shop, bank = store.block_reason("shop"), store.block_reason("bank")
+    shop = store.block_reason("shop")
+    bank = store.block_reason("bank")
     assert shop is not None
     assert "unfreeze NAMESPACE" in shop.message
     assert bank is not None

@@ -395,7 +395,8 @@ async def test_write_never_overwrites_unseen_manual_scale(
     if cached:
         fixture.scales.cache(NAMESPACE, "web")
         await fixture.sync()
-    attempted, accepted = len(fixture.scales.attempted_s), len(fixture.scales.accepted)
+    attempted = len(fixture.scales.attempted_s)
+    accepted = len(fixture.scales.accepted)
 
     def change_target(count: int | str | None) -> None:
         if isinstance(count, str):

@@ -32,11 +32,13 @@ def build_throttle() -> StatusThrottle:
 
 def simulate(sizes: list[int], *, spread: bool, periods: int, interval_s: float = PERIOD_S) -> list[list[list[float]]]:
     """Sync HPAs that always have a minor change. Return the write times of each HPA of each namespace."""
-    rng, clock_s = random.Random(len(sizes)), [0.0]  # noqa: S311
+    rng = random.Random(len(sizes))  # noqa: S311
+    clock_s = [0.0]
     throttle = StatusThrottle(RATE_PER_S, PERIOD_S, lambda: sum(sizes), lambda: clock_s[0], rng.random)
     old, new = (Status(metrics=(MetricStatus(average_utilization=value),)) for value in (50, 51))
     writes_s: list[list[list[float]]] = [[[] for _ in range(size)] for size in sizes]
-    template, syncs = autoscaler(DEFAULT_METRICS[0], status=old), []
+    template = autoscaler(DEFAULT_METRICS[0], status=old)
+    syncs = []
     for number, namespace in enumerate(writes_s):
         offset_s = spread * rng.uniform(0, interval_s)
         for index, times_s in enumerate(namespace):
@@ -69,7 +71,8 @@ async def test_small_changes_accumulate_to_an_immediate_write() -> None:
 
 
 async def test_decisions_replicas_and_conditions_match_an_unthrottled_controller() -> None:
-    throttled, plain = build_overloaded(throttle=build_throttle()), build_overloaded()
+    throttled = build_overloaded(throttle=build_throttle())
+    plain = build_overloaded()
     for milli in (100, 103, 109, 111, 112, 108, 200, 201, 202, 52, 49, 48, 47):
         await asyncio.gather(sync_at(throttled, milli), sync_at(plain, milli))
         assert throttled.records[-1].decision == plain.records[-1].decision
@@ -89,7 +92,8 @@ def test_nothing_is_deferred_up_to_300_hpas(sizes: list[int], interval_s: float,
 @pytest.mark.parametrize("sizes", [[301], [450], [50] * 20, [1] * 700, [900, 5], [600, *[15] * 20], [400, 200, 90, 9]])
 def test_every_status_is_as_fresh_as_under_the_default_built_in_controller(sizes: list[int], *, spread: bool) -> None:
     periods = 40
-    writes_s, measured_s = simulate(sizes, spread=spread, periods=periods), (periods - 1) * PERIOD_S
+    writes_s = simulate(sizes, spread=spread, periods=periods)
+    measured_s = (periods - 1) * PERIOD_S
     for size, namespace in zip(sizes, writes_s, strict=True):
         interval_s = max(PERIOD_S, min(sum(sizes), size * len(sizes)) / RATE_PER_S)
         # In the first period, no status is staler than another.

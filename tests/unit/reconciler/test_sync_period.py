@@ -55,7 +55,8 @@ async def test_overload_by_short_periods_delays_other_hpas_by_at_most_one_pass()
 
 
 async def test_short_period_limits_the_age_of_shared_responses(monkeypatch: pytest.MonkeyPatch) -> None:
-    fixture, reads_s = build_overloaded(), []
+    fixture = build_overloaded()
+    reads_s = []
 
     async def read(_: MetricQuery) -> Reading:
         reads_s.append(now_s())

@@ -30,7 +30,8 @@ CHANGES: dict[str, tuple[Callable[[ControllerFixture], None], str | None]] = {
 @pytest.mark.parametrize("change", CHANGES)
 @pytest.mark.parametrize("phase", ["reading", "parked", "throttled", "retrying"])
 async def test_change_before_scale_write_stops_all_writes(change: str, phase: str) -> None:
-    fixture, loop = build_overloaded(), asyncio.get_running_loop()
+    fixture = build_overloaded()
+    loop = asyncio.get_running_loop()
     apply, reason = CHANGES[change]
     if phase == "reading":
         fixture.metrics.while_reading.append(lambda: apply(fixture))
@@ -49,7 +50,8 @@ async def test_change_before_scale_write_stops_all_writes(change: str, phase: st
 @pytest.mark.parametrize("at_s", [1.5, 3], ids=["scale-in-flight", "status-throttled"])
 async def test_change_after_scale_write_stops_status_but_rescale_is_reported(change: str, at_s: float) -> None:
     fixture = build_overloaded()
-    fixture.scales.write_s, fixture.statuses.gate = 2, slow(2)
+    fixture.scales.write_s = 2
+    fixture.statuses.gate = slow(2)
     asyncio.get_running_loop().call_later(at_s, CHANGES[change][0], fixture)
     await fixture.sync()
     assert set(fixture.take_writes()) - {"event ForeignWriter"} == {"scale 4", "event SuccessfulRescale"}

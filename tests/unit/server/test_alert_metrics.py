@@ -27,7 +27,8 @@ def sync(
     observation: Observation, *, bounds: tuple[int | None, int] = (1, 10), write: Write | None = None, name: str = "web"
 ) -> SyncRecord:
     autoscaler = builders.hpa(TARGET, replicas_min=bounds[0], replicas_max=bounds[1])
-    history, now = builders.history((1, -900)), builders.now()
+    history = builders.history((1, -900))
+    now = builders.now()
     decision = decide(autoscaler, observation, history, now)
     write_result = (write or Written()) if decision.rescales else None
     result = conclude(autoscaler, observation.status, decision, write_result, now)
@@ -69,7 +70,8 @@ def test_inactive_series_has_reason_and_disappears_on_recovery(
 
 
 def test_extension_series_exists_while_the_extension_is_active() -> None:
-    metrics, record = AlertMetrics(), sync(observe_usage(3, 100))
+    metrics = AlertMetrics()
+    record = sync(observe_usage(3, 100))
     metrics(replace(record, decision=replace(record.decision, effects=(Effect("pause", ""),))))
     assert scrape(metrics) == {'hpa_controller_extension_active{extension="pause",hpa_name="web",namespace="shop"}': 1}
     metrics(record)
@@ -171,7 +173,8 @@ def test_same_direction_is_not_a_reversal() -> None:
 
 
 def test_age_uses_newest_sample_of_stalest_metric() -> None:
-    old, new = builders.usage(100, 100, at_s=-400), builders.usage(100, 100, at_s=-10)
+    old = builders.usage(100, 100, at_s=-400)
+    new = builders.usage(100, 100, at_s=-10)
     metrics = AlertMetrics()
     metrics(sync(observe(2, replace(old, items=(old.items[0], new.items[1])))))
     assert scrape(metrics) == {}

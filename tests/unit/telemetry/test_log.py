@@ -16,8 +16,10 @@ from controller.telemetry import log
 
 @pytest.fixture(autouse=True)
 def restore_logging() -> Iterator[None]:
-    before, root = structlog.get_config(), logging.getLogger()
-    handlers, level = root.handlers[:], root.level
+    before = structlog.get_config()
+    root = logging.getLogger()
+    handlers = root.handlers[:]
+    level = root.level
     yield
     structlog.configure(**before)
     root.handlers[:] = handlers

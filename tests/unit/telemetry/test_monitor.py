@@ -19,7 +19,8 @@ def test_upstream_metrics_keep_their_names_labels_and_buckets() -> None:
     monitor.add_hpa_count(3)
     monitor.add_hpa_count(-1)
     monitor.count_stale_sync_skip()
-    value, labels = monitor.registry.get_sample_value, {"action": "scale_up", "error": "none"}
+    value = monitor.registry.get_sample_value
+    labels = {"action": "scale_up", "error": "none"}
     assert value(f"{PREFIX}_reconciliations_total", labels) == 1
     for bound, count in {"0.001": 0, "0.512": 0, "1.024": 1, "16.384": 1, "32.768": None}.items():
         assert value(f"{PREFIX}_reconciliation_duration_seconds_bucket", labels | {"le": bound}) == count
@@ -46,7 +47,8 @@ def test_requests_watch_restarts_and_postponed_syncs_are_counted() -> None:
     monitor.count_postponed_sync("stale")
     monitor.count_watch_restart("pods", "closed")
     monitor.observe_request("status", "PUT", "200", 0.25)
-    value, labels = monitor.registry.get_sample_value, {"traffic": "status", "verb": "PUT"}
+    value = monitor.registry.get_sample_value
+    labels = {"traffic": "status", "verb": "PUT"}
     assert value("hpa_controller_syncs_postponed_total", {"reason": "stale"}) == 1
     assert value("hpa_controller_watch_restarts_total", {"resource": "pods", "reason": "closed"}) == 1
     assert value("hpa_controller_client_requests_total", labels | {"code": "200"}) == 1

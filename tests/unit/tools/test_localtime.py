@@ -81,7 +81,8 @@ def test_unusable_time_is_rejected(zone: tzinfo | None, text: str, error: str) -
 @given(st.sampled_from(["03-29T01:00:00", "10-25T01:00:00"]), st.integers(-7200, 7200), st.integers(0, 22 * 3600))
 def test_time_read_from_clock_is_found_again_or_called_ambiguous(change: str, offset_s: int, age_s: int) -> None:
     at_ms = to_ms(change) + offset_s * 1000
-    text, now_ms = format_local(at_ms, BERLIN, "%H:%M:%S"), at_ms + age_s * 1000
+    text = format_local(at_ms, BERLIN, "%H:%M:%S")
+    now_ms = at_ms + age_s * 1000
     try:
         assert parse_moment(text, now_ms, BERLIN).start_ms == at_ms
     except ValueError as error:

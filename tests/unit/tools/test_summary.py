@@ -40,7 +40,8 @@ PERIOD_S = 15.0
 
 def make_row(autoscaler: Autoscaler, observed: Observation, *, later_s: float = 0.0, gap_s: float = 15.0) -> Row:
     result = sync(autoscaler, observed, history((9, -20)))
-    watched, at = HorizontalPodAutoscaler("default", "web", "", "", autoscaler.spec, observed.status), now()
+    watched = HorizontalPodAutoscaler("default", "web", "", "", autoscaler.spec, observed.status)
+    at = now()
     blocked = BlockReason("frozen", "")
     record = SyncRecord(watched, observed, history(), at, result.decision, None, result.result, at, blocked)
     summary = summarize(record, replace(summarize(record), at_ns=wall_ns(-gap_s)))

@@ -8,7 +8,8 @@ from controller.util.aio import BackgroundTasks, notify
 
 
 async def test_spawn_does_not_inherit_context() -> None:
-    variable, seen = ContextVar("hpa", default="unset"), list[str]()
+    variable = ContextVar("hpa", default="unset")
+    seen = list[str]()
 
     async def read() -> None:
         seen.append(variable.get())

@@ -74,7 +74,8 @@ def test_other_namespace_waits_for_at_most_one_request(permits: int, load: list[
 
 @pytest.mark.looptime
 async def test_one_hpa_holds_a_fifth_and_one_namespace_three_quarters() -> None:
-    pool, greedy = Pool(20), Requester("a", "greedy")
+    pool = Pool(20)
+    greedy = Requester("a", "greedy")
     tasks = pool.start(greedy, 50, 10)
     await asyncio.sleep(1)
     assert pool.held[greedy] == 4
@@ -95,7 +96,8 @@ async def test_hpas_of_one_namespace_take_turns() -> None:
 @given(bursts)
 def test_pacer_keeps_its_rate_and_small_work_never_waits_for_large_work(load: list[tuple[Requester, int, int]]) -> None:
     async def main() -> None:
-        pacer, loop = Pacer(100, 0), asyncio.get_running_loop()
+        pacer = Pacer(100, 0)
+        loop = asyncio.get_running_loop()
         start_s = loop.time()
 
         async def work(requester: Requester, cost: int) -> float:

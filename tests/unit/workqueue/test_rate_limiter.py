@@ -21,7 +21,8 @@ def test_interval_stays_within_two_percent_and_converges_to_slot(now_s: float, p
     limiter = SyncPeriodRateLimiter(period_s, lambda: hpas)
     for _ in range(55):
         limiter.record_start(KEY, now_s)
-        previous_s, now_s = now_s, limiter.when(KEY, now_s + period_s / 2)
+        previous_s = now_s
+        now_s = limiter.when(KEY, now_s + period_s / 2)
         assert now_s - previous_s == pytest.approx(period_s, rel=0.0201)
     assert limiter.delay_until_slot_s("shop/other", now_s - period_s / 2) == pytest.approx(period_s / 2)
 

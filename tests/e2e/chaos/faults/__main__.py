@@ -46,7 +46,8 @@ async def _kills(
     plane: ControlPlane, server: MetricsServer, count: int, cells: int, limit_s: float, seed: int
 ) -> list[Violation]:
     """Kill several independent controllers in parallel, each with its own HPAs."""
-    started_s, done = time.monotonic(), itertools.count(1)
+    started_s = time.monotonic()
+    done = itertools.count(1)
 
     def killed() -> None:
         if (number := next(done)) % _PROGRESS_EVERY == 0:
@@ -60,7 +61,8 @@ async def _kills(
     all_done = asyncio.Barrier(cells)
 
     async def cell(number: int, violations: list[Violation]) -> None:
-        name, own = f"killed-{number}", seed + number
+        name = f"killed-{number}"
+        own = seed + number
         start = FaultTestbed.start(plane, server, name, hpas=-(-_HPAS // cells), replicas=1, seed=own, timing=FAST)
         async with AsyncExitStack() as stack:
             async with starting:
@@ -91,7 +93,8 @@ async def _rounds(
     plane: ControlPlane, server: MetricsServer, selected: Sequence[Fault], rounds: int, replicas: int, seed: int
 ) -> list[Violation]:
     """Inject the faults into one replicated controller, in a new random order each round."""
-    started_s, rng = time.monotonic(), random.Random(seed)  # noqa: S311  # not cryptographic
+    started_s = time.monotonic()
+    rng = random.Random(seed)  # noqa: S311  # not cryptographic
     start = FaultTestbed.start(plane, server, f"faults-{replicas}", hpas=_HPAS, replicas=replicas, seed=seed)
     found: list[Violation] = []
 

@@ -113,7 +113,8 @@ def check_fencing(seen: Sequence[UserRequest]) -> list[Violation]:
 def check_fresh_reads(seen: Sequence[UserRequest]) -> list[Violation]:
     """Find scale updates without a live read in the same leader term."""
     read: set[tuple[str, str]] = set()
-    identity, found = "", []
+    identity = ""
+    found = []
     for item in sorted(seen, key=lambda item: item.request.received):
         request = item.request
         if not request.accepted:
@@ -210,7 +211,8 @@ def min_usage(usage: Sequence[ResourceUsage]) -> ResourceUsage:
 
 def _find_growth(process: str, usage: Sequence[ResourceUsage]) -> list[Violation]:
     third = -(-len(usage) // 3)
-    first, last = min_usage(usage[:third]), min_usage(usage[-third:])
+    first = min_usage(usage[:third])
+    last = min_usage(usage[-third:])
     bounds = (
         ("memory_bytes", first.memory_bytes, last.memory_bytes, 1.25 * first.memory_bytes + 32e6),
         ("descriptors", first.descriptors, last.descriptors, first.descriptors + 32),

@@ -75,7 +75,8 @@ async def kill_repeatedly(
     run starts after `limit_s` seconds. Raise ServerError if the controller exits by itself.
     """
     ends = asyncio.get_running_loop().time() + limit_s
-    [replica], stats = testbed.replicas, KillStats()
+    [replica] = testbed.replicas
+    stats = KillStats()
     rng = random.Random(seed)  # noqa: S311  # not cryptographic
     process = replica.controller.process
     # The number of kill points is odd, so two cycles cover each with and without a recovery check.

@@ -38,7 +38,8 @@ if TYPE_CHECKING:
 
 _MINUTES_S = 180.0
 _LEAK_BYTES = 3_000_000
-_POLLS, _POLL_S = 50, 0.05
+_POLLS = 50
+_POLL_S = 0.05
 
 
 def _offset_wall_clock(path: Path) -> None:

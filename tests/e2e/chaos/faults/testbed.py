@@ -110,7 +110,8 @@ class FaultTestbed:
         """Start the workloads and replicas and wait for a leader. `broken` names a bug in launcher.py."""
         async with AsyncExitStack() as stack:
             workloads = await stack.enter_async_context(Workloads.start(plane, server, hpas, seed))
-            mark, created = plane.audit_log.position(), []
+            mark = plane.audit_log.position()
+            created = []
             for index in range(replicas):
                 own = f"{name}-{index}"
                 proxy = await stack.enter_async_context(FaultyProxy.start(plane, own, seed + index))
@@ -158,7 +159,8 @@ class FaultTestbed:
         except TimeoutError:
             self.add_violation(Violation("resumed", f"no leader within {self.timing.election_deadline_s:.1f} s"))
             return
-        since, start = now(), self.plane.audit_log.position()
+        since = now()
+        start = self.plane.audit_log.position()
         allowed_s = self.timing.sync_deadline_s(self._baseline_s)
         late: list[Violation] = []
         for _ in range(round(allowed_s / _POLL_S) + 1):

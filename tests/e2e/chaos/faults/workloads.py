@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 
 REPLICAS = 2
 PER_REPLICA = 10
-MIN_REPLICAS, MAX_REPLICAS = 1, 30
+MIN_REPLICAS = 1
+MAX_REPLICAS = 30
 TOLERANCE = 0.1 + 1e-9
 _CHANGE_EVERY_S = 0.4
 _FOLLOW_EVERY_S = 0.5
@@ -84,14 +85,16 @@ class Workloads:
             self._moving.set()
 
     def _set_load(self, target: str, replicas: int) -> None:
-        values, namespace = self._server.values, self.namespace
+        values = self._server.values
+        namespace = self.namespace
         self._needed[target] = replicas
         values.set_external(namespace, f"load-{target}", Series(str(replicas * PER_REPLICA)))
         described = DescribedObject(namespace, "services", target, "Service", "v1")
         values.set_custom(described, f"guard-{target}", Series("1"))
 
     async def _create(self, target: str) -> None:
-        admin, namespace = self._plane.admin, self.namespace
+        admin = self._plane.admin
+        namespace = self.namespace
         await admin.create(STATEFUL_SET.path(namespace), STATEFUL_SET.manifest(target, REPLICAS))
         service = {"apiVersion": "v1", "kind": "Service", "name": target}
         manifest = autoscalers.manifest(

@@ -100,7 +100,9 @@ async def _soak(
     warm_up: float,
 ) -> list[str]:
     """Run the soak test and return the lost HPAs and leaks."""
-    started_s, problems, samples = time.monotonic(), [], []
+    started_s = time.monotonic()
+    problems = []
+    samples = []
     for look in itertools.count(1):
         if (passed_s := time.monotonic() - started_s) >= minutes * 60:
             break

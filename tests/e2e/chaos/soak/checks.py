@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 
-KIB, MIB = 1024, 1024 * 1024
+KIB = 1024
+MIB = 1024 * 1024
 GROWTH_MAX_KIB = 64.0
 """The growth of the live heap per ten minutes after the warm-up. 200 bytes per replaced HPA are about 150 KiB."""
 TEN_MINUTES_S = 600.0

@@ -88,7 +88,8 @@ def _empty_bounded_caches() -> None:
 
 
 def _plant_leak(owner: type, method: str, size_bytes: int) -> None:
-    original, leaked = getattr(owner, method), bytearray()
+    original = getattr(owner, method)
+    leaked = bytearray()
 
     def leak(*arguments: object) -> object:
         leaked.extend(bytes(size_bytes))
@@ -98,7 +99,9 @@ def _plant_leak(owner: type, method: str, size_bytes: int) -> None:
 
 
 def _measure_on_signal(output: Path) -> None:
-    reconcile_key, run, is_paused = HorizontalController.reconcile_key, Manager.run, False
+    reconcile_key = HorizontalController.reconcile_key
+    run = Manager.run
+    is_paused = False
 
     async def reconcile_unless_paused(self: HorizontalController, key: str) -> Result:
         return RequeueAfter(_SETTLE_S) if is_paused and key not in self._syncs else await reconcile_key(self, key)

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
     from tests.support.cluster.metrics_server import MetricsServer
 
 PODS = 2
-MIN_REPLICAS, MAX_REPLICAS = 3, 12
+MIN_REPLICAS = 3
+MAX_REPLICAS = 12
 """The range of required replicas. It exceeds PODS by more than the tolerance, so each load has one correct result."""
 PER_REPLICA = 10
 _REQUEST_MILLI = 100
@@ -120,7 +121,8 @@ class Workloads:
             await asyncio.gather(self._delete(gone), self._change(changed), self._create())
 
     def _set_load(self, name: str) -> None:
-        values, namespace = self._server.values, self.namespace
+        values = self._server.values
+        namespace = self.namespace
         self.needed[name] = replicas = self._rng.randint(MIN_REPLICAS, MAX_REPLICAS)
         total = str(replicas * PER_REPLICA)
         match _kind(name):
@@ -135,7 +137,9 @@ class Workloads:
                     values.set_pod(namespace, pod, PodUsage(used, {"app": name}))
 
     async def _create(self) -> None:
-        admin, namespace, number = self._plane.admin, self.namespace, next(self._numbers)
+        admin = self._plane.admin
+        namespace = self.namespace
+        number = next(self._numbers)
         name = f"{_KINDS[number % len(_KINDS)]}-{number:06}"
         manifest = STATEFUL_SET.manifest(name, PODS, requests={"cpu": f"{_REQUEST_MILLI}m"})
         target = await admin.create(STATEFUL_SET.path(namespace), manifest)
@@ -166,7 +170,9 @@ class Workloads:
         self.counts.changed += 1
 
     async def _delete(self, name: str) -> None:
-        admin, namespace, values = self._plane.admin, self.namespace, self._server.values
+        admin = self._plane.admin
+        namespace = self.namespace
+        values = self._server.values
         del self.needed[name]
         await admin.delete(autoscalers.path(namespace, name))
         await admin.delete(STATEFUL_SET.path(namespace, name), {"propagationPolicy": "Background"})

@@ -11,8 +11,12 @@ from controller.api.observed import Pod, Reading
 from controller.api.spec import MetricSpec
 from tests.support import builders as b
 
-REPLICAS, SYNC_S, ROLLOUT_S = 8, 15, 60
-_WINDOW_S, _TERMINATION_S, TARGET_MILLI = 30, 30, 1000
+REPLICAS = 8
+SYNC_S = 15
+ROLLOUT_S = 60
+_WINDOW_S = 30
+_TERMINATION_S = 30
+TARGET_MILLI = 1000
 _REQUESTS = b.requests(b.container("app", {"cpu": 2000, "memory": 2000}))
 
 METRICS: dict[str, MetricSpec] = {
@@ -57,7 +61,8 @@ class ModelPod:
 
     def observe(self, at_s: int) -> Pod:
         is_ready = self.ready_s <= at_s
-        since_s, deleted = self.ready_s if is_ready else self.started_s, self.deleted_s <= at_s
+        since_s = self.ready_s if is_ready else self.started_s
+        deleted = self.deleted_s <= at_s
         return b.pod(
             self.name,
             started_s=self.started_s,
@@ -99,7 +104,8 @@ class Rollout:
         hpa = b.hpa(METRICS[self.metric], replicas_min=self.replicas_min, replicas_max=60, settings=settings)
         hpa = b.annotate(hpa, safeguards=safeguards, warm_up=f"{self.warm_up_s}s")
         pods = [ModelPod(f"old-{number}", -3600, -3590) for number in range(REPLICAS)]
-        replicas, history = REPLICAS, History()
+        replicas = REPLICAS
+        history = History()
         for at_s in range(0, until_s, SYNC_S):
             load = self.load * (3 if at_s > self.triples_s else 1)
             self._serve(pods, load, at_s - SYNC_S)
@@ -110,7 +116,8 @@ class Rollout:
             scale = b.scale(replicas, status=sum(pod.deleted_s > at_s for pod in pods))
             observation = b.observation(scale, reading, pods=tuple(pod.observe(at_s) for pod in pods))
             decision = decide(hpa, observation, History() if at_s == self.failover_s else history, b.now(at_s))
-            replicas, history = decision.desired or replicas, decision.history
+            replicas = decision.desired or replicas
+            history = decision.history
             yield at_s, replicas
 
     def _serve(self, pods: list[ModelPod], load: float, at_s: int) -> None:
@@ -136,7 +143,8 @@ class Rollout:
     def _roll(self, pods: list[ModelPod], replicas: int, at_s: int) -> list[ModelPod]:
         strategy = STRATEGIES[self.strategy]
         live = [pod for pod in pods if pod.deleted_s > at_s]
-        old, new = [pod for pod in live if pod.started_s < 0], [pod for pod in live if pod.started_s >= 0]
+        old = [pod for pod in live if pod.started_s < 0]
+        new = [pod for pod in live if pod.started_s >= 0]
         spare = sum(pod.ready_s <= at_s for pod in live) - (replicas - strategy.unavailable)
         removed = new[replicas:] + ([] if strategy.keeps_old_pods else old[: max(0, spare)])
         for pod in removed:

@@ -87,7 +87,8 @@ def test_overload_without_warm_pod_waits_at_most_one_warm_up_and_two_minutes(
     workload: Workload, limit: float, names: str
 ) -> None:
     # At the limit, overload and start-up look the same.
-    workload, waited_s = dataclasses.replace(workload, limit=limit), 0
+    workload = dataclasses.replace(workload, limit=limit)
+    waited_s = 0
     for sync in workload.run(workload.build_hpa({"safeguards": names}), DURATION_S):
         warm_ns = b.wall_ns(sync.at_s - SYNC_S - workload.warm_up_s)
         pods = [pod for pod in sync.observation.pods[workload.unsampled :] if not pod.deleted]
@@ -130,7 +131,8 @@ def get_predictive_floor(sync: Sync) -> int:
 
 def is_harmed(workload: Workload, sync: Sync) -> bool:
     """Return whether the count misses the load, and the built-in controller would have moved it closer."""
-    load, builtin = workload.loads[-1], sync.decision.builtin_desired or sync.decision.replicas or 0
+    load = workload.loads[-1]
+    builtin = sync.decision.builtin_desired or sync.decision.replicas or 0
     return not is_enough_and_not_too_many(workload, sync.replicas) and abs(builtin - load) < abs(sync.replicas - load)
 
 
@@ -162,7 +164,8 @@ def test_builtin_desired_equals_a_separate_unguarded_controller(
     workload: Workload, safeguards: str, controls: set[str], algorithm: str
 ) -> None:
     hpa = workload.build_hpa(build_annotations(workload, safeguards, controls) | {"algorithm": algorithm})
-    plain, history = workload.build_hpa({}), History()
+    plain = workload.build_hpa({})
+    history = History()
     for sync in workload.run(hpa, 1200):
         # Both controllers see the same rescales, but each has its own recommendations.
         history = replace(history, scale_ups=sync.history.scale_ups, scale_downs=sync.history.scale_downs)

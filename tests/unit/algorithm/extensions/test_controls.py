@@ -25,8 +25,11 @@ class Loop:
     """Syncs an HPA once a minute and applies its rescales."""
 
     def __init__(self, hpa: Autoscaler, replicas: int, **annotations: str) -> None:
-        self.hpa, self.replicas = b.annotate(hpa, **annotations), replicas
-        self.history, self.status, self.at_s = History(()), Status(), 0
+        self.hpa = b.annotate(hpa, **annotations)
+        self.replicas = replicas
+        self.history = History(())
+        self.status = Status()
+        self.at_s = 0
         self.events: list[str] = []
 
     def run(self, *demands: int | None) -> list[int]:
@@ -34,13 +37,16 @@ class Loop:
         return [self._sync(demand) for demand in demands]
 
     def _sync(self, demand: int | None) -> int:
-        reading, now = ReadFailure("down") if demand is None else b.series(demand), b.now(self.at_s)
+        reading = ReadFailure("down") if demand is None else b.series(demand)
+        now = b.now(self.at_s)
         self.inputs = SyncInputs(
             self.hpa, b.observation(b.scale(self.replicas), reading, status=self.status), self.history, now
         )
         decision = self.inputs.decide()
         result = conclude(self.hpa, self.status, decision, Written() if decision.rescales else None, now)
-        self.history, self.status, self.at_s = result.history, result.status, self.at_s + 60
+        self.history = result.history
+        self.status = result.status
+        self.at_s = self.at_s + 60
         self.events += [event.reason for event in result.events]
         self.replicas = self.replicas if result.scaled_to is None else result.scaled_to
         return self.replicas
@@ -185,7 +191,8 @@ def test_unready_pods_do_not_cause_a_scale_down(ready: int, value: int) -> None:
 
 @pytest.mark.parametrize("safeguards", ["outage", "all"])
 def test_builtin_desired_ignores_the_corrected_recommendations(safeguards: str) -> None:
-    hpa, history = b.annotate(b.hpa(b.external_metric(value_milli=100)), safeguards=safeguards), History()
+    hpa = b.annotate(b.hpa(b.external_metric(value_milli=100)), safeguards=safeguards)
+    history = History()
     observation = b.observation(b.scale(6), b.series(300), pods=b.pods(6, ready="False"))
     for at_s in range(0, 1800, 60):
         decision = decide(hpa, observation, history, b.now(at_s))

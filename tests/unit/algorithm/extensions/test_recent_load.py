@@ -61,8 +61,10 @@ def test_floor_adds_no_replica_that_the_behavior_forbids(spike: float) -> None:
 
 @pytest.mark.parametrize(("idle", "noise"), [(0.6, 0), (0.6, 0.1), (0.7, 0.15), (0.3, 0.5)])
 def test_noisy_idle_usage_does_not_hold_the_floor(idle: float, noise: float) -> None:
-    rng, state = random.Random(1), RecentLoad(b.cpu(70))  # noqa: S311
+    rng = random.Random(1)  # noqa: S311
+    state = RecentLoad(b.cpu(70))
     for minute in range(95):
-        now_ns, ratio = minute * MINUTE_NS, 1 if minute < 60 else idle * (1 + rng.uniform(-noise, noise))
+        now_ns = minute * MINUTE_NS
+        ratio = 1 if minute < 60 else idle * (1 + rng.uniform(-noise, noise))
         state = add_measurement(replace(state, minutes=state.minutes[-29:]), 20 * ratio, 20, now_ns)
     assert get_floor(state) == 0

@@ -120,7 +120,8 @@ def test_flapping_old_pods_count_as_load_after_a_failover() -> None:
 
 
 def test_warm_pod_stays_warm_without_a_sample() -> None:
-    hpa, history = b.annotate(b.hpa(b.cpu(50)), safeguards="rollout", warm_up="5m"), History()
+    hpa = b.annotate(b.hpa(b.cpu(50)), safeguards="rollout", warm_up="5m")
+    history = History()
     for reading in (b.usage(500, 500), b.usage(500, None)):
         history = decide(hpa, b.observation(b.scale(2), reading), history, b.now()).history
     pods = (b.pod("web-0"), b.pod("web-1", ready_since_s=10))

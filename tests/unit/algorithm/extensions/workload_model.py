@@ -19,7 +19,9 @@ from controller.util.timestamps import Now
 from tests.support import builders as b
 from tests.unit.algorithm.extensions.rollout_model import METRICS, STRATEGIES, TARGET_MILLI, ModelPod
 
-SYNC_S, STEADY_S, REPLICAS_MAX = 30, 300, 24
+SYNC_S = 30
+STEADY_S = 300
+REPLICAS_MAX = 24
 """The load and the controls stop changing at `STEADY_S`. The disturbances never stop."""
 
 
@@ -72,13 +74,17 @@ class Workload:
 
     def run(self, hpa: Autoscaler, until_s: int) -> Iterator[Sync]:
         """Yield every sync of an HPA that scales this workload."""
-        replicas, history, status, numbers = math.ceil(self.loads[0]), History(), Status(), count()
+        replicas = math.ceil(self.loads[0])
+        history = History()
+        status = Status()
+        numbers = count()
         pods = [ModelPod(f"old-{number}", -3600, -3590) for number in range(replicas)]
         for at_s in range(0, until_s, SYNC_S):
             pods = self._reconcile_pods(pods, replicas, at_s, numbers)
             scale = b.scale(replicas, status=sum(pod.deleted_s > at_s for pod in pods))
             observed = tuple(pod.observe(at_s) for pod in pods)
-            observation, now = b.observation(scale, self._scrape(pods, at_s), pods=observed, status=status), b.now(at_s)
+            observation = b.observation(scale, self._scrape(pods, at_s), pods=observed, status=status)
+            now = b.now(at_s)
             if self.daily_floor is not None:
                 forecast = Forecast(self.daily_floor if at_s < STEADY_S else 1, "")
                 observation = replace(observation, extensions=ExtensionInputs(forecast=forecast))
@@ -86,7 +92,8 @@ class Workload:
             result = conclude(hpa, status, decision, Written() if decision.rescales else None, now)
             replicas = result.scaled_to or replicas
             yield Sync(at_s, observation, history, now, decision, replicas)
-            history, status = result.history, result.status
+            history = result.history
+            status = result.status
 
     def get_load(self, at_s: int) -> float:
         return self.loads[min(at_s, STEADY_S) * (len(self.loads) - 1) // STEADY_S]

@@ -115,7 +115,8 @@ def test_metadata_is_preserved_except_managed_fields() -> None:
     }
     body = msgspec.json.encode({"metadata": metadata | {"managedFields": [{"manager": "m"}]}, "spec": 5})
     decoded = decode_autoscaler(body)
-    identity, preserved = decoded.identity, decoded.metadata
+    identity = decoded.identity
+    preserved = decoded.metadata
     assert (identity.name, identity.namespace, identity.uid, identity.resource_version) == ("web", "shop", "u-1", "17")
     assert msgspec.json.decode(preserved) == metadata
 

@@ -124,7 +124,8 @@ def test_parse_metric(raw: dict[str, object], expected: MetricSpec) -> None:
     assert parse_spec(body(metrics=[raw])).metrics == (expected,)
 
 
-UP, DOWN = DEFAULT_RULES_UP, DEFAULT_RULES_DOWN
+UP = DEFAULT_RULES_UP
+DOWN = DEFAULT_RULES_DOWN
 FIVE = {"type": "Pods", "value": 5, "periodSeconds": 30}
 
 BEHAVIORS: dict[str, tuple[dict[str, object], Behavior]] = {
@@ -183,7 +184,8 @@ def test_equal_metrics_and_behaviors_are_shared() -> None:
         "metrics": [{"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization"}}}],
         "behavior": {"scaleUp": {"policies": [{"type": "Pods", "value": 4, "periodSeconds": 15}]}},
     }
-    one, other = parse_spec(raw), parse_spec(raw | {"maxReplicas": 4})
+    one = parse_spec(raw)
+    other = parse_spec(raw | {"maxReplicas": 4})
     assert one.metrics is other.metrics
     assert one.behavior is other.behavior
     assert parse_spec(raw | {"metrics": []}).metrics != one.metrics

@@ -36,16 +36,15 @@ WRAPPERS = [
 def test_nested_ranges_offsets_and_steps_accumulate(
     range_min: int, offset_days: int, layers: list[tuple[str, int, int, int]]
 ) -> None:
-    query, steps = f"rate(a[{range_min}m]{f' offset {offset_days}d' * bool(offset_days)})", 1.0
+    query = f"rate(a[{range_min}m]{f' offset {offset_days}d' * bool(offset_days)})"
+    steps = 1.0
     for wrapper, minutes, step_s, days in layers:
         query = wrapper % query
         if minutes:
             query = f"max_over_time(({query})[{minutes}m:{step_s}s]{f' offset {days}d' * bool(days)})"
-            range_min, offset_days, steps = (
-                range_min + minutes,
-                offset_days + days,
-                steps * max(1, 60 * minutes / step_s),
-            )
+            range_min = range_min + minutes
+            offset_days = offset_days + days
+            steps = steps * max(1, 60 * minutes / step_s)
     subqueries = [(minutes, step_s) for _, minutes, step_s, _ in layers if minutes]
     # Each subquery also runs over the ranges around it, and the subqueries inside it multiply those steps.
     for index, (_, step_s) in enumerate(subqueries):

@@ -30,7 +30,8 @@ from tests.unit.tools.lint.manifests import v2
 
 SCALED_OBJECT = {"apiVersion": "keda.sh/v1alpha1", "kind": "ScaledObject", "name": "web", "controller": True}
 BY_KEDA = replace(TEMPLATE, hpa_metadata={"ownerReferences": [SCALED_OBJECT]})
-UP, DOWN = "New size: 4; reason: cpu above target", "New size: 1; reason: All metrics below target"
+UP = "New size: 4; reason: cpu above target"
+DOWN = "New size: 1; reason: All metrics below target"
 
 
 def diagnose(syncs: Sequence[DecidedSync], workload: Workload = TEMPLATE) -> list[Finding]:
@@ -135,7 +136,8 @@ def test_metric_of_another_adapter_is_recognized() -> None:
 )
 def test_unready_pod_is_reported_with_its_fault(status: dict[str, Any], since_s: int, expected: str) -> None:
     pod = b.pod("new", ready="False", ready_since_s=since_s)
-    fault, has_crashed = reports.find_pod_fault({"status": status}), reports.has_crashed({"status": status})
+    fault = reports.find_pod_fault({"status": status})
+    has_crashed = reports.has_crashed({"status": status})
     workload = replace(TEMPLATE, pods=(SelectedPod(pod, fault=fault, has_crashed=has_crashed),))
     findings = diagnose([sync(AVERAGE, b.series(200), (b.pod(), pod))], workload)
     assert [expected in finding.remedy for finding in findings] == ([True] if expected else [])
@@ -164,7 +166,8 @@ def test_staying_far_from_the_target_is_a_problem() -> None:
 
 @pytest.mark.parametrize(("demand", "name", "severity"), [(12, "scaleUp", "problem"), (1, "scaleDown", "advice")])
 def test_disabled_direction_is_named_at_once(demand: int, name: str, severity: str) -> None:
-    inputs, rules = serve(demand, 6).inputs, b.rules(select="Disabled")
+    inputs = serve(demand, 6).inputs
+    rules = b.rules(select="Disabled")
     spec = replace(inputs.autoscaler.spec, behavior=Behavior(rules, rules))
     findings = diagnose([DecidedSync(replace(inputs, autoscaler=replace(inputs.autoscaler, spec=spec)))])
     assert [item.severity for item in findings if f"{name}.selectPolicy is Disabled" in item.text] == [severity]
@@ -172,7 +175,8 @@ def test_disabled_direction_is_named_at_once(demand: int, name: str, severity: s
 
 
 def test_disabled_direction_is_not_blamed_under_the_legacy_algorithm() -> None:
-    inputs, rules = serve(18, 3).inputs, b.rules(select="Disabled")
+    inputs = serve(18, 3).inputs
+    rules = b.rules(select="Disabled")
     spec = replace(inputs.autoscaler.spec, behavior=Behavior(rules, rules))
     hpa = replace(inputs.autoscaler, spec=spec, settings=replace(b.DEFAULTS, algorithm="legacy"))
     legacy = DecidedSync(replace(inputs, autoscaler=hpa))
@@ -248,7 +252,9 @@ def test_short_default_window_does_not_hide_flapping(demands: tuple[int, ...], w
 
 @given(st.lists(st.integers(1, 20), min_size=1, max_size=5))
 def test_workload_that_follows_its_load_has_no_problem(demands: list[int]) -> None:
-    syncs, replicas, status = [], 1, Status()
+    syncs = []
+    replicas = 1
+    status = Status()
     for step in range(8 * len(demands)):
         decided = with_status(serve(demands[step // 8], replicas, 30 * step), status)
         syncs.append(decided)

@@ -63,7 +63,8 @@ def cluster(*hpas: HorizontalPodAutoscaler, targets: dict[TargetKey, Workload] |
     return Snapshot(hpas, workloads=all_targets, apis=ServedApis(SERVED), rows=rows, gates=Gates())
 
 
-WEB, API = make_hpa("web"), make_hpa("api")
+WEB = make_hpa("web")
+API = make_hpa("api")
 HEALTHY = cluster(WEB, API, make_hpa("queue", external_metric(average_milli=1000)))
 
 

@@ -13,8 +13,10 @@ from controller.tools.diagnosis.snapshot import DecidedSync, Evidence, Workload
 from controller.tools.explain.report import explain_sync
 from tests.support import builders as b
 
-CPU, MEMORY = b.cpu(50), b.resource_metric("memory", 80)
-TOTAL, AVERAGE = b.external_metric(value_milli=100), b.external_metric(average_milli=100)
+CPU = b.cpu(50)
+MEMORY = b.resource_metric("memory", 80)
+TOTAL = b.external_metric(value_milli=100)
+AVERAGE = b.external_metric(average_milli=100)
 TEMPLATE = Workload(requests=b.requests())
 LIMITED = replace(TEMPLATE, limits_nano={"app": {"cpu": 10**9}})
 UNREQUESTED = b.requests(b.container("app", {}))
@@ -189,7 +191,8 @@ def test_negative_series_is_named_instead_of_overflow() -> None:
 
 
 def test_negative_series_is_reported_for_every_metric() -> None:
-    names, negative = ("mail", "print"), b.series(-1000, 41_000)
+    names = ("mail", "print")
+    negative = b.series(-1000, 41_000)
     hpa = b.hpa(*(b.external_metric(average_milli=10_000, name=name) for name in names))
     observation = b.observation(b.scale(4, status=4), negative, negative, pods=b.pods(4))
     found = diagnose(DecidedSync(SyncInputs(hpa, observation, b.history((1, -1000)), b.now())))

@@ -95,7 +95,8 @@ def test_api_is_blamed_only_if_the_hpa_reads_from_it(
 
 
 def test_keda_metric_at_another_adapter() -> None:
-    version, selector = "external.metrics.k8s.io/v1beta1", LabelSelector((("scaledobject.keda.sh/name", "web"),))
+    version = "external.metrics.k8s.io/v1beta1"
+    selector = LabelSelector((("scaledobject.keda.sh/name", "web"),))
     metric = replace(AVERAGE, metric=MetricIdentifier("s0-queue", selector))
     for service, is_reported in (("datadog", True), ("keda-operator-metrics-apiserver", False)):
         apis = ServedApis(frozenset((version,)), providers={version: ApiProvider("a", service)})

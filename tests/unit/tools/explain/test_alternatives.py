@@ -394,7 +394,9 @@ def check_predictions(inputs: SyncInputs) -> None:
     steady = soon.decide().desired == decision.desired
     when_ns: int | None = None
     for item in find_alternatives(inputs, decision).found:
-        kinds, first, last = [type(change) for change in item.changes], item.changes[0], item.changes[-1]
+        kinds = [type(change) for change in item.changes]
+        first = item.changes[0]
+        last = item.changes[-1]
         if not decision.rescales and isinstance(first, AdvanceTime) and kinds == [AdvanceTime, SetMetricTotal]:
             # A sustained value starts at the next sync and takes effect when the window ends.
             moved = apply_changes(soon, (last,))

@@ -136,8 +136,10 @@ def test_tolerance_names_status_replicas_if_different() -> None:
 
 
 def test_pause_at_zero_states_cause() -> None:
-    queue, marked = external_metric(average_milli=1000), status(condition("ScaledToZero"))
-    on, off = settings(scale_to_zero=True), settings()
+    queue = external_metric(average_milli=1000)
+    marked = status(condition("ScaledToZero"))
+    on = settings(scale_to_zero=True)
+    off = settings()
     for autoscaler, stored, expected in (
         (hpa(queue, replicas_min=0, settings=on), status(), "did not scale the target to zero"),
         (hpa(queue, replicas_min=0, settings=off), status(), "HPAScaleToZero"),

@@ -134,7 +134,8 @@ def test_forged_event_is_bounded_and_printable(raw: dict[str, str], count: int) 
 @settings(max_examples=30)
 @given(st.lists(st.tuples(st.sampled_from("ab"), st.integers(0, 30), st.integers(1, 40_000)), max_size=40))
 def test_namespace_within_its_share_loses_nothing(flood: list[tuple[str, int, int]]) -> None:
-    archive, rng = Archive(9_000), random.Random(0)  # noqa: S311
+    archive = Archive(9_000)
+    rng = random.Random(0)  # noqa: S311
     entries = [rng.randbytes(100) for _ in range(20)]
     for entry in entries:
         archive.append((KEY, True), entry)

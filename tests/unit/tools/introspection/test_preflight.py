@@ -156,7 +156,9 @@ class Server:
 
 @pytest.mark.looptime
 async def test_findings_are_logged_when_they_appear_and_resolve() -> None:
-    server, known, filled = Server(), [autoscaler(BACKLOG)], asyncio.Event()
+    server = Server()
+    known = [autoscaler(BACKLOG)]
+    filled = asyncio.Event()
     server.cluster = without("external.metrics.k8s.io/v1beta1")
     hpas: list[HorizontalPodAutoscaler] = []
     checks = PreflightChecks(server.read, hpas, Settings, FAMILIES)

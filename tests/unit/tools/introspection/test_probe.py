@@ -36,7 +36,8 @@ class Source:
     def __init__(self, series: list[dict[str, str]]) -> None:
         self.store = SeriesStore()
         self.store.append_scrape(0, [({"__name__": "depth", **labels}, 1.0) for labels in series])
-        self.queries, self.rules = 0, RULES
+        self.queries = 0
+        self.rules = RULES
 
     async def query_labels(self, query: ScopedQuery) -> list[dict[str, str]]:
         self.queries += 1

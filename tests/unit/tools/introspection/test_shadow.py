@@ -89,7 +89,8 @@ async def start_paused_shadow() -> tuple[ControllerFixture, Status]:
     """Return a shadow of a paused HPA that needs three replicas, and the built-in controller's status for it."""
     statuses = []
     for extensions in (Extensions(), Extensions(pause=Pause())):
-        fixture, hpa = ControllerFixture(shadow=True), autoscaler()
+        fixture = ControllerFixture(shadow=True)
+        hpa = autoscaler()
         fixture.add(
             msgspec.structs.replace(hpa, spec=msgspec.structs.replace(hpa.spec, extensions=extensions)), scale(2)
         )

@@ -17,7 +17,8 @@ pytestmark = pytest.mark.looptime
 
 
 async def test_replay_reproduces_latest_syncs_oldest_first() -> None:
-    syncs, log = await record_syncs(6), SyncLog()
+    syncs = await record_syncs(6)
+    log = SyncLog()
     assert any(sync.write is not None for sync in syncs)
     for sync in syncs:
         log(sync)
@@ -29,7 +30,8 @@ async def test_replay_reproduces_latest_syncs_oldest_first() -> None:
 
 
 async def test_each_sync_keeps_its_own_settings_and_generation() -> None:
-    [sync], log = await record_syncs(1), SyncLog()
+    [sync] = await record_syncs(1)
+    log = SyncLog()
     for version in ("1.36", "1.37"):
         log(
             replace(
@@ -40,7 +42,8 @@ async def test_each_sync_keeps_its_own_settings_and_generation() -> None:
 
 
 async def test_oldest_syncs_are_evicted_at_capacity() -> None:
-    [sync], log = await record_syncs(1), SyncLog(capacity_bytes=80_000)
+    [sync] = await record_syncs(1)
+    log = SyncLog(capacity_bytes=80_000)
     log(sync)
     [evicted] = log.get_recent(KEY, 1)
     hpas = [autoscaler(CPU, name=f"web-{number}") for number in range(5)]
@@ -56,7 +59,8 @@ async def test_oldest_syncs_are_evicted_at_capacity() -> None:
 
 @pytest.mark.parametrize(("label_count", "expected"), [(3, 1), (200, 0)])
 async def test_sync_is_skipped_only_if_its_many_pods_are_also_large(label_count: int, expected: int) -> None:
-    [sync], log = await record_syncs(1), SyncLog()
+    [sync] = await record_syncs(1)
+    log = SyncLog()
     labels = {f"example.com/label-{index}": "v" * 50 for index in range(label_count)}
     pods = (replace(sync.observation.pods[0], labels=labels),) * 5_000
     log(replace(sync, observation=replace(sync.observation, pods=pods)))
@@ -64,7 +68,8 @@ async def test_sync_is_skipped_only_if_its_many_pods_are_also_large(label_count:
 
 
 async def test_integers_beyond_64_bits_round_trip() -> None:
-    [sync], log = await record_syncs(1), SyncLog()
+    [sync] = await record_syncs(1)
+    log = SyncLog()
     observation = replace(sync.observation, readings=(ExternalReading((2**70, -(2**70))),))
     log(replace(sync, observation=observation))
     assert [entry.decode().inputs.observation for entry in log.get_recent(KEY, 1)] == [observation]
@@ -73,7 +78,8 @@ async def test_integers_beyond_64_bits_round_trip() -> None:
 @profile(25)
 @given(arbitrary_inputs())
 def test_any_spec_round_trips(inputs: DrawnInputs) -> None:
-    sync, log = make_sync(), SyncLog()
+    sync = make_sync()
+    log = SyncLog()
     log(replace(sync, autoscaler=replace(sync.autoscaler, spec=inputs.autoscaler.spec)))
     [entry] = log.get_recent(KEY, 1)
     # Compare representations, because a tolerance can be NaN.

@@ -52,7 +52,7 @@ def _utilization(percent: int = 80, container: str = "", resource: str = "cpu", 
 
 def test_hpas_with_same_target_conflict() -> None:
     other = v1({"metadata.name": "other", "spec.scaleTargetRef.apiVersion": "apps/v1beta2"})
-    (first, second) = _findings(v2(), other)
+    first, second = _findings(v2(), other)
     assert first == []
     assert [(finding.kind, finding.field) for finding in second] == [("same-target", "spec.scaleTargetRef")]
     assert "web (all.yaml:2)" in second[0].message
@@ -130,7 +130,8 @@ def test_omitted_namespace_matches_any(
 
 
 def test_workload_in_same_namespace_is_preferred() -> None:
-    bare, good = _deployment(_container("app")), _deployment(_container("app", {"cpu": 1}))
+    bare = _deployment(_container("app"))
+    good = _deployment(_container("app", {"cpu": 1}))
     good["metadata"]["namespace"] = "a"
     assert _codes(bare, good, v2({"metadata.namespace": "a"})) == [[]]
     # An ambiguous target is skipped.

@@ -153,7 +153,8 @@ spec:
 
 def test_identical_owner_references_are_deduplicated() -> None:
     owner = {"apiVersion": "v1", "kind": "A", "name": "a", "uid": "1"}
-    leading, other = owner | {"controller": True}, owner | {"controller": False}
+    leading = owner | {"controller": True}
+    other = owner | {"controller": False}
     written = [leading, owner, other, leading, owner | {"controller": None}]
     assert as_stored(v2({"metadata.ownerReferences": written}))["metadata"]["ownerReferences"] == [
         leading,

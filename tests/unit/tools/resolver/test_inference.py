@@ -147,7 +147,8 @@ def test_deleted_pod_is_refused_only_for_the_printed_time(interval_s: int) -> No
 
 def test_zero_needs_an_up_series_of_the_exporter_alone() -> None:
     exporter = {"namespace": "shop", "job": "pods", "instance": "e0"}
-    found, up = [Series(exporter | {"queue": "a"}, [(0.0, 5), (15.0, 4)])], series(1, **exporter)
+    found = [Series(exporter | {"queue": "a"}, [(0.0, 5), (15.0, 4)])]
+    up = series(1, **exporter)
     assert resolve("depth", "gauge", found, [up]).query.endswith('or 0 * (min(up{job="pods"}) == 1)')
     shared = resolve("depth", "gauge", found, [up, series(1, **exporter | {"instance": "other"})])
     assert ("or 0" in shared.query, "not read as 0" in shared.warnings[0]) == (False, True)
