@@ -125,9 +125,17 @@ E2E_WORKERS ?= 3
 E2E_PARALLEL = --numprocesses=$(E2E_WORKERS) --dist=loadfile --no-loadscope-reorder
 E2E_PATHS := tests/e2e tests/conformance --ignore=tests/e2e/image --ignore=tests/e2e/keda --ignore=tests/e2e/long
 
+# KUBERNETES selects the control plane's minor release. The default is the newest one that needs no build.
+export KUBERNETES
+NEWEST_KUBERNETES := 1.37
+
 .PHONY: e2e
-e2e: $(VENV)/.development e2e-tools chromium ## Run the tests against the real control plane (builds it first; needs Go)
-	$(BIN)/python -m pytest $(or $(TESTS),$(E2E_PARALLEL) $(E2E_PATHS) -m 'not slow')
+e2e: $(VENV)/.development e2e-tools chromium ## Run the tests with a real control plane, Helm, Prometheus and Chromium (downloads them)
+	$(BIN)/python -m pytest $(or $(TESTS),$(E2E_PARALLEL) $(E2E_PATHS) --without=slow --without=needs_go)
+
+.PHONY: conformance
+conformance: $(VENV)/.development go-tools chromium ## Run them on the newest Kubernetes, and compare with upstream's code (needs Go)
+	$(BIN)/python -m pytest $(or $(TESTS),$(E2E_PARALLEL) $(E2E_PATHS) --without=slow)
 
 .PHONY: image-check
 image-check: $(VENV)/.development e2e-tools ## Test the Dockerfile without a container engine (needs root or subordinate IDs)
@@ -138,7 +146,8 @@ E2E_LONG_PARTS := e2e-faults e2e-soak e2e-isolation e2e-slow
 .PHONY: e2e-long $(E2E_LONG_PARTS)
 e2e-long: $(E2E_LONG_PARTS) ## Run the fault injection, soak, isolation and KEDA tests (about two hours; needs Go)
 
-$(E2E_LONG_PARTS): $(VENV)/.development e2e-tools
+$(E2E_LONG_PARTS): $(VENV)/.development go-tools chromium
+conformance bench-cluster $(E2E_LONG_PARTS): KUBERNETES := $(or $(KUBERNETES),$(NEWEST_KUBERNETES))
 
 e2e-faults:
 	$(BIN)/python -m tests.e2e.chaos.faults $(E2E_LONG)
@@ -157,10 +166,9 @@ e2e-slow:
 .PHONY: side-by-side
 side-by-side: $(VENV)/.development e2e-tools ## Compare scenarios with the built-in controller (needs Go; KUBERNETES=1.29 to 1.38 selects a release)
 ifdef KUBERNETES
-	$(PYTHON) -m tests.support.cluster.install_kubernetes $(KUBERNETES)
 	$(BIN)/python -m pytest --capture=no tests/conformance/side_by_side/test_releases.py --kubernetes=$(KUBERNETES) $(SIDE_BY_SIDE)
 else
-	$(BIN)/python -m pytest tests/conformance/side_by_side --side-by-side-report=docs/reference/side-by-side.md
+	$(MAKE) conformance TESTS='tests/conformance/side_by_side --side-by-side-report=docs/reference/side-by-side.md'
 endif
 
 .PHONY: reference
@@ -169,14 +177,15 @@ reference: $(VENV)/.development ## Run randomized differential tests against ups
 	$(BIN)/python -m tests.conformance.reference $(if $(KUBERNETES),--kubernetes=$(KUBERNETES)) $(REFERENCE)
 
 .PHONY: e2e-tools
-e2e-tools: ## Build and cache the binaries for the end-to-end tests (needs Go)
-	$(PYTHON) -m tests.support.cluster.install_helm
-	$(PYTHON) -m tests.support.cluster.install_kubernetes
-	$(PYTHON) -m tests.support.cluster.install_demo_tools
+e2e-tools: ## Download and cache the programs for the end-to-end tests (needs micromamba and apt)
+	@$(PYTHON) -m tests.support.cluster.install_tools
+
+.PHONY: go-tools
+go-tools: e2e-tools
 	$(PYTHON) -m tests.support.cluster.build
 
 .PHONY: bench-cluster
-bench-cluster: $(VENV)/.development e2e-tools ## Benchmark against the built-in controller on a real control plane (needs Go)
+bench-cluster: $(VENV)/.development go-tools ## Benchmark against the built-in controller on a real control plane (needs Go)
 	$(BIN)/python -m tests.benchmarks.cluster $(BENCH_CLUSTER)
 
 .PHONY: bench-dashboard

@@ -9,6 +9,7 @@ from hypothesis import Phase, given, is_hypothesis_test, settings
 from hypothesis import strategies as st
 
 from tests.support.leaks import check_leaks, freeze_heap  # noqa: F401  # Fixtures for every test.
+from tests.support.tiers import pytest_addoption, pytest_runtest_makereport, pytest_runtest_setup  # noqa: F401
 
 # looptime calls get_event_loop() in every test. Prevent asyncio from creating a loop in synchronous tests:
 # the loop would never be closed, and its ResourceWarning would fail an unrelated test.

@@ -18,7 +18,7 @@ from tests.support.cli import run_cli
 from tests.support.cluster import autoscalers
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
-from tests.support.cluster.kwok import on_node
+from tests.support.cluster.kubelet import on_node
 from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.namespaces import create_namespace

@@ -19,9 +19,9 @@ from tests.support.cluster import autoscalers
 from tests.support.cluster.aggregation import register_metrics_apis
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import PROGRAM, ControllerProcess
-from tests.support.cluster.kwok import Kwok, real_scheduler, roll_out
+from tests.support.cluster.kubelet import READY_AFTER, real_scheduler, roll_out
+from tests.support.cluster.kwok import Kwok
 from tests.support.cluster.kwok_metrics_server import real_metrics_server
-from tests.support.cluster.kwok_stages import READY_AFTER
 from tests.support.cluster.metrics_server import MetricsApi, MetricsServer
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.permissions import rules
@@ -36,6 +36,8 @@ from tests.support.cluster.roles import (
 from tests.support.cluster.server_process import run_process
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT, STATEFUL_SET
+
+pytestmark = pytest.mark.needs_go
 
 CASES = Path(__file__).parents[1] / "data" / "cases"
 BUILTIN_CONTROLLERS = [

@@ -11,9 +11,10 @@ from tests.support.cluster import autoscalers
 from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
-from tests.support.cluster.kwok import Kwok, on_node
+from tests.support.cluster.kubelet import READY_AFTER, on_node
+from tests.support.cluster.kwok import Kwok
 from tests.support.cluster.kwok_metrics_server import RESOLUTION_S, real_metrics_server
-from tests.support.cluster.kwok_stages import READY_AFTER, USES_CPU
+from tests.support.cluster.kwok_stages import USES_CPU
 from tests.support.cluster.namespaces import create_namespace
 from tests.support.cluster.roles import install_controller_rbac
 from tests.support.cluster.waiting import wait_until
@@ -21,6 +22,8 @@ from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
+
+pytestmark = pytest.mark.needs_go
 
 # CPU usage needs two scrapes. Allow a third, and time for a few syncs.
 _MEASURED_TIMEOUT_S = 3 * RESOLUTION_S + 20.0
@@ -93,7 +96,7 @@ async def _wait_until_settled(
 async def test_cpu_load_scales_deployment_up_and_down(measured: tuple[ControlPlane, Kwok]) -> None:
     plane, kwok = measured
     half = autoscalers.resource("cpu", averageUtilization=50)
-    namespace = await _workload(plane, "shared-load", {READY_AFTER: "1s"}, [half], "kwok-0")
+    namespace = await _workload(plane, "shared-load", {READY_AFTER: "1s"}, [half], "node-0")
     # The target is 100m per pod.
     await _wait_until_settled(plane, kwok, namespace, 400, 4)
     await _wait_until_settled(plane, kwok, namespace, 100, 1)
@@ -110,7 +113,7 @@ async def test_status_reports_container_cpu_and_memory(
         autoscalers.container_resource("app", "cpu", averageValue="100m"),
         autoscalers.resource("memory", averageUtilization=50),
     ]
-    namespace = await _workload(plane, "fixed-usage", {USES_CPU: "100m"}, metrics, "kwok-1")
+    namespace = await _workload(plane, "fixed-usage", {USES_CPU: "100m"}, metrics, "node-1")
 
     async def measured_both() -> dict[str, Any] | None:
         hpa = await plane.admin.get(autoscalers.path(namespace, "web"))

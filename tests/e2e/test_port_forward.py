@@ -20,7 +20,8 @@ from controller.tools.client.port_forward import PodPort, get
 from controller.util.clock import SystemClock
 from tests.support.cluster import autoscalers
 from tests.support.cluster.control_plane import ControlPlane
-from tests.support.cluster.kwok import Kwok, on_node
+from tests.support.cluster.kubelet import on_node
+from tests.support.cluster.kwok import Kwok
 from tests.support.cluster.pods import is_ready
 from tests.support.cluster.roles import bind_cluster_role, define_cluster_role, user, wait_allowed
 from tests.support.cluster.waiting import wait_until
@@ -30,6 +31,8 @@ from tests.support.introspection import FakeController, make_sync
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
+
+pytestmark = pytest.mark.needs_go
 
 _CONTROLLERS = ["deployment-controller", "replicaset-controller", "namespace-controller", "serviceaccount-controller"]
 _ROLE = "e2e:asks-controllers"

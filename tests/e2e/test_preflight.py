@@ -47,9 +47,10 @@ async def test_missing_autoscaling_v2_is_reported(tmp_path: Path) -> None:
             words = ("[!]server: ", "autoscaling/v2", "--runtime-config")
             await wait_until(partial(has_finding, controller, *words), "the finding")
             assert (await controller.health("/livez"))[0] == 200
-            await controller.wait_for_log(server_version="v1.37.3")
+            await controller.wait_for_log(server_version=(await plane.admin.get("/version"))["gitVersion"])
 
 
+@pytest.mark.needs_release("1.36")
 async def test_missing_metrics_api_and_gate_mismatch_are_reported(tmp_path: Path) -> None:
     async with ControlPlane.start(tmp_path) as plane:
         admin = plane.admin
@@ -60,7 +61,7 @@ async def test_missing_metrics_api_and_gate_mismatch_are_reported(tmp_path: Path
         async with ControllerProcess.start(plane, "bare", "--feature-gates=HPAScaleToZero=false") as controller:
             hpa = f"default/{DEPLOYMENT.plural}"
             for words in (
-                ("[i]server: ", "v1.37.3"),
+                ("[i]server: ", (await admin.get("/version"))["gitVersion"]),
                 ("[!]external.metrics.k8s.io: ", hpa, "adapter"),
                 ("[!]HPAScaleToZero: ", hpa, "--feature-gates=HPAScaleToZero=true"),
                 ("[!]paused-at-zero: ", hpa, "kubectl scale"),

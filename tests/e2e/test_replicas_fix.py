@@ -19,7 +19,7 @@ from tests.e2e.chart.releases import Helm
 from tests.support.cluster import autoscalers
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import PROGRAM, ControllerProcess
-from tests.support.cluster.kwok import on_node
+from tests.support.cluster.kubelet import on_node
 from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.namespaces import create_namespace

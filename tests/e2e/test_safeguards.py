@@ -15,12 +15,11 @@ from tests.support.cluster import autoscalers
 from tests.support.cluster.aggregation import register_metrics_apis
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
-from tests.support.cluster.kwok import Kwok, on_node, roll_out
-from tests.support.cluster.kwok_stages import READY, READY_AFTER
-from tests.support.cluster.kwok_workload import KwokWorkload
+from tests.support.cluster.kubelet import READY, READY_AFTER, on_node, roll_out, run_kubelet
 from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.metrics_values import PodUsage
 from tests.support.cluster.namespaces import create_namespace
+from tests.support.cluster.observed_deployment import ObservedDeployment
 from tests.support.cluster.roles import install_controller_rbac
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import (
@@ -80,19 +79,19 @@ class Cluster:
 
 
 @asynccontextmanager
-async def start_cluster(directory: Path, *controllers: str) -> AsyncIterator[tuple[Cluster, KwokWorkload]]:
+async def start_cluster(directory: Path, *controllers: str) -> AsyncIterator[tuple[Cluster, ObservedDeployment]]:
     flags = ["--horizontal-pod-autoscaler-sync-period=1s"]
     async with (
         ControlPlane.start(
             directory, controllers=[*_CONTROLLERS, *controllers], controller_manager_flags=flags
         ) as plane,
-        Kwok.start(plane),
+        run_kubelet(plane),
         MetricsServer.start(plane.files) as metrics,
     ):
         await register_metrics_apis(plane.admin, metrics.port, plane.files.authority)
         cluster = Cluster(plane, await create_namespace(plane.admin, "safeguards"), metrics)
         await cluster.create(DEPLOYMENT, "cache", "cache")
-        async with KwokWorkload(plane.admin, cluster.namespace, "cache", cluster.publish) as workload:
+        async with ObservedDeployment(plane.admin, cluster.namespace, "cache", cluster.publish) as workload:
             await workload.wait_for_replicas(4, _TIMEOUT_S)
             yield cluster, workload
 

@@ -100,10 +100,10 @@ async def test_resharding_gives_every_hpa_one_writer_at_a_time(
             old = new
 
     # Rejected writes count too. Using both ends of each request also reveals requests that overlap.
+    requests = [(controller.user, request) for controller in started for request in controller.requests()]
     writes = sorted(
-        (time, request.namespace, controller.user)
-        for controller in started
-        for request in controller.requests()
+        (time, request.namespace, user)
+        for user, request in requests
         if request.is_write
         for time in (request.received, request.completed)
     )

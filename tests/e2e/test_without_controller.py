@@ -10,7 +10,7 @@ from tests.conformance.side_by_side.runner import builtin_plane
 from tests.support.cluster import autoscalers
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import PROGRAM
-from tests.support.cluster.kwok import on_node
+from tests.support.cluster.kubelet import on_node
 from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.metrics_values import PodUsage, Series
 from tests.support.cluster.namespaces import create_namespace

@@ -6,6 +6,8 @@ from typing import Any, Final
 
 import msgspec
 
+from tests.support.json_tree import list_keys
+
 DEPTH: Final = 100_000
 """The nesting depth of a JSON bomb."""
 
@@ -84,8 +86,7 @@ def slots(tree: object) -> list[Slot]:
     left = [tree]
     while left:
         parent: Any = left.pop()
-        keys = parent if isinstance(parent, dict) else range(len(parent)) if isinstance(parent, list) else ()
-        for key in keys:
+        for key in list_keys(parent):
             found.append((parent, key))
             left.append(parent[key])
     return found

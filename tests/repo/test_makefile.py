@@ -49,9 +49,8 @@ def test_only_a_stale_environment_is_cleared(directory: Path, state: str) -> Non
 @pytest.mark.parametrize("prefix", ["{}/my prefix", "{}/a';b*", "~/my prefix", None])
 def test_install_clears_only_its_own_directory(tmp_path: Path, prefix: str | None) -> None:
     # This Python passes the checks, records the arguments of `-m venv`, and then fails.
-    (python := tmp_path / "python").write_text(
-        '#!/bin/sh\n[ "$1" = -c ] && exit\nprintf "%s\\n" "$@" > "$0.log"; exit 1\n'
-    )
+    python = tmp_path / "python"
+    python.write_text('#!/bin/sh\n[ "$1" = -c ] && exit\nprintf "%s\\n" "$@" > "$0.log"; exit 1\n')
     python.chmod(0o755)
     home = f"{tmp_path}/first last"
     variables = [f"PYTHON={python}", *([f"PREFIX={prefix.format(tmp_path)}"] if prefix else [])]

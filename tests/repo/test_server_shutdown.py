@@ -20,7 +20,8 @@ from tests.support.introspection import listen
 @asynccontextmanager
 async def serve(kind: str, directory: Path) -> AsyncIterator[str]:
     if kind == "cluster":
-        async with (cluster := FakeCluster(directory)).serve():
+        cluster = FakeCluster(directory)
+        async with cluster.serve():
             yield cluster.url
     elif kind == "forwarding":
         async with forwarding.serving(web.Application()) as url:

@@ -23,7 +23,8 @@ def list_sockets() -> set[tuple[int, int]]:
     sockets = set()
     for path in Path("/dev/fd").iterdir():
         with contextlib.suppress(OSError):
-            if stat.S_ISSOCK((status := os.fstat(int(path.name))).st_mode):
+            status = os.fstat(int(path.name))
+            if stat.S_ISSOCK(status.st_mode):
                 sockets.add((int(path.name), status.st_ino))
     return sockets
 

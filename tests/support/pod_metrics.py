@@ -21,7 +21,9 @@ ALL: Final = "/apis/metrics.k8s.io/v1beta1/pods"
 
 def kind(target: str) -> str:
     path, _, query = target.partition("?")
-    return "selected" if query else "cluster" if path == ALL else "namespace"
+    if query:
+        return "selected"
+    return "cluster" if path == ALL else "namespace"
 
 
 class Cluster:

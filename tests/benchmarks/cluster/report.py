@@ -158,7 +158,9 @@ def _render_shards(runs: list[list[ProcessUsage]], measured_hpas: int) -> Iterat
 
 
 def format_value(value: float, spec: str) -> str:
-    return "–" if math.isnan(value) else "beyond the window" if math.isinf(value) else format(value, spec)
+    if math.isnan(value):
+        return "–"
+    return "beyond the window" if math.isinf(value) else format(value, spec)
 
 
 def render_table(headers: tuple[str, ...], rows: Iterable[Iterable[object]]) -> str:

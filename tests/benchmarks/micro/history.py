@@ -38,7 +38,9 @@ def make_sync(
         replicas_max=50,
     )
     scales_up = bool(error) or replicas <= 2 or (replicas <= 8 and rng.random() < 0.5)
-    level = (900 if scales_up else 250) if rescales else 600
+    level = 600
+    if rescales:
+        level = 900 if scales_up else 250
     names = [f"{name}-7d4b9c6f58-{rng.getrandbits(24):06x}" for _ in range(replicas)]
     pods = tuple(builders.pod(pod, started_s=-rng.randint(3600, 90_000)) for pod in sorted(names))
     usage = builders.usage(*(level + rng.randint(-40, 40) for _ in pods))

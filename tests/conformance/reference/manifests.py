@@ -8,6 +8,7 @@ import random
 from typing import TYPE_CHECKING, Any, Final
 
 from controller.tools.manifest.admission import BEHAVIOR_ANNOTATION, METRICS_ANNOTATION
+from tests.support.json_tree import list_keys
 from tests.support.recordings.data import RECORDINGS_DIR
 
 if TYPE_CHECKING:
@@ -59,10 +60,9 @@ def generate_manifest(known: Sequence[Json], seed: int, number: int) -> Json:
 
 def _paths(tree: Any, path: Path = ()) -> Iterator[Path]:
     """Yield the path of every node below the root."""
-    children: Any = tree.items() if isinstance(tree, dict) else enumerate(tree) if isinstance(tree, list) else ()
-    for key, child in children:
+    for key in list_keys(tree):
         yield (*path, key)
-        yield from _paths(child, (*path, key))
+        yield from _paths(tree[key], (*path, key))
 
 
 def _at(tree: Any, path: Path) -> Any:

@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 
     from tests.conformance.reference.draws import Json
 
+pytestmark = pytest.mark.needs_go
+
 WORLDS = 1500
 MANIFESTS = 4000
 SEED = 1

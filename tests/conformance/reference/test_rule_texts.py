@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
     from tests.conformance.reference.draws import Json
 
+pytestmark = pytest.mark.needs_go
+
 TEXTS = 20_000
 SEED = 1
 

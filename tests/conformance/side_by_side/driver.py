@@ -11,9 +11,9 @@ from tests.conformance.side_by_side import scenario as model
 from tests.conformance.side_by_side.compare import Observation
 from tests.support.cluster import autoscalers
 from tests.support.cluster.api_client import ApiClient, ApiError
-from tests.support.cluster.kwok import on_node, roll_out
-from tests.support.cluster.kwok_workload import KwokWorkload, with_surge_of_one
+from tests.support.cluster.kubelet import on_node, roll_out
 from tests.support.cluster.metrics_values import DescribedObject, PodUsage, Series, pod_object
+from tests.support.cluster.observed_deployment import ObservedDeployment, with_surge_of_one
 from tests.support.cluster.pods import running_status
 from tests.support.cluster.workload import WorkloadSimulator
 
@@ -65,12 +65,12 @@ class ScenarioDriver:
         self._pod_values: dict[str, model.PodValue] = {}
         self._states: Sequence[str] = ("ready",)
         self._known: set[str] = set()
-        self._workload: WorkloadSimulator | KwokWorkload = (
+        self._workload: WorkloadSimulator | ObservedDeployment = (
             WorkloadSimulator(
                 admin, scenario.kind, namespace, model.TARGET, pod_status=self._status_of_pod, on_pods=self._on_pods
             )
             if scenario.annotations is None
-            else KwokWorkload(admin, namespace, model.TARGET, self._on_pods)
+            else ObservedDeployment(admin, namespace, model.TARGET, self._on_pods)
         )
 
     async def run(self) -> list[Observation]:
@@ -84,7 +84,7 @@ class ScenarioDriver:
         async with workload:
             if scenario.replicas:
                 await workload.wait_for_replicas(scenario.replicas, timeout_s=60.0)
-            if isinstance(workload, KwokWorkload):
+            if isinstance(workload, ObservedDeployment):
                 await asyncio.sleep(_KWOK_POD_AGE_S)
             await self._create_autoscaler()
             observed.append(await self._wait_until_stable(first))
@@ -279,7 +279,7 @@ class ScenarioDriver:
 
     async def _observe(self) -> Mapping[str, object]:
         fields: dict[str, object] = {"target": await self._replicas()}
-        if isinstance(self._workload, KwokWorkload):
+        if isinstance(self._workload, ObservedDeployment):
             fields |= await self._workload.count_pods()
         listed = (await self._admin.get(autoscalers.path(self._namespace)))["items"]
         for item in listed:

@@ -23,7 +23,7 @@ from tests.conformance.side_by_side.scenario import (
     Usage,
 )
 from tests.support.cluster import autoscalers
-from tests.support.cluster.kwok_stages import READY, READY_AFTER
+from tests.support.cluster.kubelet import READY, READY_AFTER
 from tests.support.cluster.metrics_server import Fault, MetricsApi
 from tests.support.cluster.workload_kinds import DEPLOYMENT, FLEET, SWARM
 

@@ -15,7 +15,8 @@ from tests.support.cluster.aggregation import register_metrics_apis
 from tests.support.cluster.audit_rules import ForbiddenRequestError, check_rules
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
-from tests.support.cluster.kwok import Kwok
+from tests.support.cluster.install_kubernetes import SELECTED, is_at_least
+from tests.support.cluster.kubelet import run_kubelet
 from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.namespaces import create_namespace
 from tests.support.cluster.permissions import rules
@@ -77,24 +78,20 @@ def builtin_plane(directory: Path, *flags: str) -> AbstractAsyncContextManager[t
 
 @asynccontextmanager
 async def start_cluster(
-    directory: Path, *controllers: str, flags: Sequence[str] = (), release: str | None = None
+    directory: Path, *controllers: str, flags: Sequence[str] = (), release: str = SELECTED
 ) -> AsyncIterator[tuple[ControlPlane, MetricsServer]]:
-    """Start a cluster with real Deployments, a KWOK node, the fake metrics server and any extra `controllers`.
-
-    An older `release` runs with HPAScaleToZero, so that it accepts the same HPAs as the pinned release.
-    """
+    """Start a cluster with real Deployments, a simulated node, the fake metrics server and extra `controllers`."""
     start = ControlPlane.start(
         directory,
         release=release,
-        feature_gates={"HPAScaleToZero": True} if release else None,
         controllers=[*_WORKLOADS, *controllers],
         controller_manager_flags=[*_FLAGS, *flags],
     )
-    async with start as plane, MetricsServer.start(plane.files) as server, Kwok.start(plane):
+    async with start as plane, MetricsServer.start(plane.files) as server, run_kubelet(plane):
         for kind in (FLEET, SWARM):
             await create_custom_kind(plane.admin, kind)
         await register_metrics_apis(plane.admin, server.port, plane.files.authority)
-        if release is not None:
+        if not is_at_least(release, "1.33"):
             # The role of an older built-in controller lacks some of the chart's permissions, such as watching pods.
             await define_cluster_role(plane.admin, _CHART_ROLE, rules("scaling"))
             await bind_cluster_role(plane.admin, _CHART_ROLE, roles.group(CONTROLLERS))

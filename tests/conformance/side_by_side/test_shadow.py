@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.controller_process import ControllerProcess
 
+pytestmark = pytest.mark.needs_release("1.37")
+
 _EXPOSED_BY = {
     "no-stabilization": ("scale-down-window", "two are needed, six are kept"),
     "no-flag-window": ("flag-window", "two are needed, six are kept"),

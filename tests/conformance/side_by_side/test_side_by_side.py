@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
+pytestmark = pytest.mark.needs_release("1.37")
+
 # No build has this name, so the patched process behaves correctly in namespaces with this prefix.
 _CONTROL = "control"
 

@@ -135,6 +135,7 @@ async def upgrade(plane: ControlPlane, helm: Helm, release: Release, values: Map
     await plane.admin.patch(path, {"spec": {"type": "ExternalName", "externalName": "localhost"}})
 
 
+@pytest.mark.needs_go
 async def test_workloads_keep_scaling_through_migration_and_takeover(tmp_path: Path) -> None:
     for name in ("plane", "prometheus"):
         (tmp_path / name).mkdir()

@@ -1,7 +1,7 @@
 """Run a namespace's pods as local processes, in place of a scheduler, a container runtime and a cluster network.
 
 Each pod and each Service gets its own loopback address. A container's command line comes from its manifest, with mount
-paths, Service names and listen addresses replaced. KWOK reports the pod's status and forwards the introspection port.
+paths, Service names and listen addresses replaced. The simulated kubelet reports the pod's status.
 """
 
 import asyncio
@@ -22,10 +22,9 @@ import yaml
 from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import PROGRAM
-from tests.support.cluster.install_demo_tools import find_demo_tool
-from tests.support.cluster.kwok import Kwok
-from tests.support.cluster.kwok_stages import READY
+from tests.support.cluster.kubelet import NODE, READY, run_kubelet
 from tests.support.cluster.pods import is_active, is_ready
+from tests.support.cluster.programs import find_program
 from tests.support.cluster.server_process import ServerProcess
 
 _API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
@@ -54,14 +53,8 @@ class ProcessNode:
     @contextlib.asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
         """Run the pods until the context exits. A process that exits by itself fails the test."""
-        target = {"address": self._introspection_address, "port": _INTROSPECTION_PORT}
-        forward = {
-            "apiVersion": "kwok.x-k8s.io/v1alpha1",
-            "kind": "ClusterPortForward",
-            "metadata": {"name": "introspection"},
-            "spec": {"forwards": [{"ports": [_INTROSPECTION_PORT], "target": target}]},
-        }
-        async with Kwok.start(self._plane, extra_config=[forward]), self._cleanup, asyncio.TaskGroup() as group:
+        forwards = {_INTROSPECTION_PORT: (self._introspection_address, _INTROSPECTION_PORT)}
+        async with run_kubelet(self._plane, forwards), self._cleanup, asyncio.TaskGroup() as group:
             syncing = group.create_task(self._sync_pods())
             yield
             syncing.cancel()
@@ -82,7 +75,7 @@ class ProcessNode:
         path = f"{self._prefix}/pods/{name}"
         if not pod["spec"].get("nodeName"):
             await self._admin.patch(path, {"metadata": {"annotations": {READY: "false"}}})
-            await self._admin.create(f"{path}/binding", {"metadata": {"name": name}, "target": {"name": "kwok-0"}})
+            await self._admin.create(f"{path}/binding", {"metadata": {"name": name}, "target": {"name": NODE}})
         elif name not in self._processes:
             address = next(self._addresses)
             await self._admin.patch(f"{path}/status", {"status": {"podIP": address, "podIPs": [{"ip": address}]}})
@@ -103,7 +96,7 @@ class ProcessNode:
         mounts = await self._mount_volumes(pod)
         words = [*container.get("command", ()), *container.get("args", ())]
         if container["image"].startswith("prom/prometheus:"):
-            words.insert(0, str(find_demo_tool("prometheus")))
+            words.insert(0, str(find_program("prometheus2")))
             _use_kubeconfig(mounts["/etc/prometheus"] / "prometheus.yml", kubeconfig)
         else:
             assert container["image"] == self._image

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from tests.support.chart import ROOT
-from tests.support.cluster.install_demo_tools import PACKAGES, find_demo_tool
+from tests.support.cluster.programs import CONDA_PROGRAMS, find_program
 
 CLUSTERS = ROOT / "examples" / "clusters"
 KIND_PATCHES = yaml.safe_load((CLUSTERS / "kind.yaml").read_text())["kubeadmConfigPatches"]
@@ -20,7 +20,7 @@ CONFIGURATIONS = [yaml.safe_load(text) for text in ((CLUSTERS / "kubeadm.yaml").
 
 def run_program(name: str, *arguments: str | Path, environment: dict[str, str] | None = None) -> None:
     """Run a program from conda-forge, and fail if it reports an error or ignores a field."""
-    command = [find_demo_tool(name), *arguments]
+    command = [find_program(name), *arguments]
     result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=120)  # noqa: S603
     assert result.returncode == 0, result.stdout + result.stderr
     assert "unknown field" not in result.stderr
@@ -29,7 +29,7 @@ def run_program(name: str, *arguments: str | Path, environment: dict[str, str] |
 def generate_controllers_flag(directory: Path, configuration: dict[str, Any]) -> str:
     """Validate a ClusterConfiguration, and return the --controllers flag in the manifest that kubeadm generates."""
     # With a version and an address, kubeadm needs neither the internet nor a default route.
-    version = {"kubernetesVersion": PACKAGES["kubeadm"].partition("=")[2]}
+    version = {"kubernetesVersion": CONDA_PROGRAMS["kubeadm"].version}
     node = {
         "apiVersion": configuration["apiVersion"],
         "kind": "InitConfiguration",
@@ -37,7 +37,8 @@ def generate_controllers_flag(directory: Path, configuration: dict[str, Any]) ->
         "nodeRegistration": {"name": "node", "criSocket": "unix:///nonexistent"},
     }
     directory.mkdir()
-    (path := directory / "kubeadm.yaml").write_text(yaml.safe_dump_all([configuration | version, node]))
+    path = directory / "kubeadm.yaml"
+    path.write_text(yaml.safe_dump_all([configuration | version, node]))
     environment = {"KUBEADM_INIT_DRYRUN_DIR": str(directory)}
     for command in ("config validate", "init phase control-plane controller-manager --dry-run"):
         run_program("kubeadm", *command.split(), "--config", path, environment=environment)

@@ -20,8 +20,9 @@ from tests.e2e.keda.scenarios import (
 )
 from tests.support.cluster import autoscalers
 from tests.support.cluster.api_client import ApiError
-from tests.support.cluster.kwok import Kwok, on_node
-from tests.support.cluster.kwok_stages import READY_AFTER, USES_CPU
+from tests.support.cluster.kubelet import READY_AFTER, on_node
+from tests.support.cluster.kwok import Kwok
+from tests.support.cluster.kwok_stages import USES_CPU
 from tests.support.cluster.namespaces import create_namespace
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT

@@ -115,7 +115,7 @@ class Scenario:
     @property
     def node(self) -> str:
         """The pods' node. CPU load is set per node, so a shared load gets its own node."""
-        return "kwok-1" if self.shared_load else "kwok-0"
+        return "node-1" if self.shared_load else "node-0"
 
 
 def manifest(scenario: Scenario, context: TriggerContext) -> dict[str, Any]:

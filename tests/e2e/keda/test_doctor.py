@@ -21,8 +21,7 @@ from tests.support.cluster import autoscalers
 from tests.support.cluster.api_client import ApiError
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.forwarding import serving
-from tests.support.cluster.kwok import Kwok, on_node
-from tests.support.cluster.kwok_stages import READY_AFTER
+from tests.support.cluster.kubelet import READY_AFTER, on_node, run_kubelet
 from tests.support.cluster.namespaces import create_namespace
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
@@ -127,7 +126,7 @@ async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Clu
             Prometheus.start(tmp_path_factory.mktemp("prometheus"), plane.files.logs / "prometheus.log", configuration)
         )
         other = await stack.enter_async_context(serving(_build_other_prometheus(user_agents)))
-        await stack.enter_async_context(Kwok.start(plane, nodes=1))
+        await stack.enter_async_context(run_kubelet(plane))
         await stack.enter_async_context(keda(plane))
         enough = f"count(count_over_time(up[1h]) >= {_SCRAPES}) == 2"
         await wait_until(lambda: prometheus.query(enough), "the first scrapes", timeout_s=120)

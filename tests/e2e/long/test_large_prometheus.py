@@ -47,7 +47,8 @@ def _read_peak_mib(pid: int) -> float:
 
 async def test_memory_and_other_namespaces_do_not_depend_on_the_size_of_prometheus(tmp_path: Path) -> None:
     (tmp_path / "plane").mkdir()
-    (rules := tmp_path / "rules.yaml").write_text("default: true")
+    rules = tmp_path / "rules.yaml"
+    rules.write_text("default: true")
     async with (
         ControlPlane.start(tmp_path / "plane") as plane,
         Exporter.serving() as app,

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 
 from tests.support.cluster.api_client import CONNECTION_ERRORS
-from tests.support.cluster.install_demo_tools import find_demo_tool
 from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE
 from tests.support.cluster.programs import find_program
 from tests.support.cluster.server_process import ServerProcess, reserve_port
@@ -60,7 +59,7 @@ class Prometheus:
         with reserve_port() as holder:
             port = int(holder.getsockname()[1])
         command: list[str | Path] = [
-            find_demo_tool("prometheus") if major_version == 2 else find_program("prometheus"),
+            find_program("prometheus2") if major_version == 2 else find_program("prometheus"),
             f"--config.file={directory / 'prometheus.yml'}",
             f"--storage.tsdb.path={directory / 'data'}",
             f"--web.listen-address=127.0.0.1:{port}",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from contextlib import AsyncExitStack
 from functools import partial
+from itertools import product
 from typing import TYPE_CHECKING, Any
 
 import aiohttp
@@ -64,11 +65,8 @@ def format_samples(names: Sequence[str]) -> str:
     lines = [
         f'{name}{{namespace="{namespace}",pod="web-{pod}",job="{job}",le="1"}} '
         f"{step * (pod + 1) * factor} {_AT_S - (60 - step) * _STEP_S}"
-        for name in sorted(names)
-        for namespace, factor in (("shop", 1), ("bank", 7))
-        for pod in range(2)
-        for job in ("a", "b")
-        for step in range(61)
+        for name, (namespace, factor) in product(sorted(names), (("shop", 1), ("bank", 7)))
+        for pod, job, step in product(range(2), ("a", "b"), range(61))
     ]
     return "\n".join([*lines, "# EOF", ""])
 

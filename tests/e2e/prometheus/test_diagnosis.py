@@ -279,6 +279,7 @@ async def test_metrics_server_without_ready_pods_gets_a_patch(plane: ControlPlan
     await plane.admin.delete(f"{path}/v1beta1.metrics.k8s.io")
 
 
+@pytest.mark.needs_go
 async def test_adapter_metric_is_diagnosed_without_a_controller(plane: ControlPlane, tmp_path: Path) -> None:
     namespace = await create_namespace(plane.admin, "adapter")
     file = tmp_path / "rules.yaml"

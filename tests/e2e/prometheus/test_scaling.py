@@ -121,6 +121,7 @@ async def _assert_scales_on_sessions(control_plane: ControlPlane, namespace: str
         assert status["currentMetrics"][0]["pods"]["metric"] == {"name": "sessions"}
 
 
+@pytest.mark.needs_go
 async def test_scales_through_prometheus_adapter(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:

@@ -47,8 +47,7 @@ _MATCHINGS = (
 _JOINS = tuple(
     f"{left} {operator} {matching} {right}"
     for left, right in permutations(("load{<<.LabelMatchers>>}", "sparse{<<.LabelMatchers>>}", _SELECTORS[-1]), 2)
-    for operator in ("and", "or", "unless")
-    for matching in ("on (pod)", "on (container)", "ignoring (pod, peer)")
+    for operator, matching in product(("and", "or", "unless"), ("on (pod)", "on (container)", "ignoring (pod, peer)"))
 )
 """Random joins seldom have a result that depends on other pods, so these joins are enumerated."""
 _FUNCTIONS = (

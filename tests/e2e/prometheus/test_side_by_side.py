@@ -47,6 +47,8 @@ if TYPE_CHECKING:
     from tests.support.cluster.api_client import ApiClient
     from tests.support.cluster.control_plane import ControlPlane
 
+pytestmark = pytest.mark.needs_go
+
 RULES = sorted((Path(__file__).parent / "rules").glob("*.yaml"))
 SELECTOR = "app=web"
 OBJECTS = ("web", "api", "unknown")

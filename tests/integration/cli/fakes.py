@@ -99,7 +99,8 @@ class FakeCluster:
             yield
 
     async def _handle(self, request: web.Request) -> web.StreamResponse:
-        self.writes += [request.path] * (request.method != "GET")
+        if request.method != "GET":
+            self.writes.append(request.path)
         if request.method == "PATCH" and "/configmaps/" in request.path:
             merged = self.modes | (await request.json())["data"]
             self.modes = {key: value for key, value in merged.items() if value is not None}

@@ -129,8 +129,8 @@ def test_unwatched_namespace_is_computed_locally(tmp_path: Path) -> None:
     async def main() -> None:
         async with start_lab(load_scenario(scenario), "--namespaces=default") as harness:
             await asyncio.sleep(120)
-            for command in (("explain", "api"), ("top",), ("doctor",)):
-                result = await run(harness, *command, "-n=shop", *["-v"] * (command == ("doctor",)))
+            for command in (("explain", "api"), ("top",), ("doctor", "-v")):
+                result = await run(harness, *command, "-n=shop")
                 assert "mesh-proxy" in result.output
                 assert "estimated from the HPA's status" in result.output + result.errors
                 assert "--namespaces=default" in result.output + result.errors

@@ -3,7 +3,7 @@
 Requires Go, and apt for Prometheus. Run from the repository root:
 
     python3 -m tests.support.cluster.build            # everything except KEDA
-    python3 -m tests.support.cluster.build kubectl    # one binary
+    python3 -m tests.support.cluster.build kwok       # one binary
     python3 -m tests.support.cluster.build --list     # show the cache
 """
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from tests.support.cluster.audit import AUDIT_POLICY
 from tests.support.cluster.certificates import CertificateAuthority, write_signing_keys
-from tests.support.cluster.install_kubernetes import find_server
+from tests.support.cluster.install_kubernetes import SELECTED, find_server, is_at_least
 from tests.support.cluster.kubeconfig import write_kubeconfig
 from tests.support.cluster.programs import find_program
 
@@ -70,13 +70,11 @@ def etcd_command(files: Files, ports: Ports) -> list[str]:
         "unsafe-no-fsync": True,
         "log-level": "warn",
     }
-    return _command("etcd", flags)
+    return _command(find_program("etcd"), flags)
 
 
-def api_server_command(
-    files: Files, ports: Ports, feature_gates: Mapping[str, bool], release: str | None = None
-) -> list[str]:
-    """Build the kube-apiserver command, with RBAC, aggregation and audit logging. None is the pinned release."""
+def api_server_command(files: Files, ports: Ports, feature_gates: Mapping[str, bool], release: str) -> list[str]:
+    """Build the kube-apiserver command, with RBAC, aggregation and audit logging."""
     serving = files.authority.issue_server("kube-apiserver", ["kubernetes.default.svc"])
     proxy = files.front_proxy_authority.issue_client("front-proxy-client", FRONT_PROXY_NAME)
     flags: dict[str, object] = {
@@ -110,9 +108,9 @@ def api_server_command(
         # Disable rotation, because readers keep byte offsets.
         "audit-log-maxsize": 0,
     }
-    if release is not None:
-        del flags["requestheader-uid-headers"]  # Releases before 1.33 reject this flag.
-    return _command("kube-apiserver", {**flags, **_gates(feature_gates)}, release)
+    if not is_at_least(release, "1.33"):
+        del flags["requestheader-uid-headers"]
+    return _command(find_server("kube-apiserver", release), {**flags, **_gates(feature_gates)})
 
 
 def controller_manager_command(
@@ -120,7 +118,7 @@ def controller_manager_command(
     ports: Ports,
     feature_gates: Mapping[str, bool],
     controllers: Sequence[str],
-    release: str | None = None,
+    release: str = SELECTED,
 ) -> list[str]:
     """Build the kube-controller-manager command for the named controllers, without leader election."""
     identity = files.authority.issue_client("kube-controller-manager", "system:kube-controller-manager")
@@ -147,7 +145,7 @@ def controller_manager_command(
         "tls-cert-file": serving.certificate,
         "tls-private-key-file": serving.key,
     }
-    return _command("kube-controller-manager", {**flags, **_gates(feature_gates)}, release)
+    return _command(find_server("kube-controller-manager", release), {**flags, **_gates(feature_gates)})
 
 
 def _gates(feature_gates: Mapping[str, bool]) -> dict[str, object]:
@@ -155,9 +153,8 @@ def _gates(feature_gates: Mapping[str, bool]) -> dict[str, object]:
     return {"feature-gates": listed} if listed else {}
 
 
-def _command(program: str, flags: Mapping[str, object], release: str | None = None) -> list[str]:
+def _command(path: Path, flags: Mapping[str, object]) -> list[str]:
     written = {name: str(value).lower() if isinstance(value, bool) else value for name, value in flags.items()}
-    path = find_program(program) if release is None else find_server(program, release)
     return [str(path), *(f"--{name}={value}" for name, value in written.items())]
 
 

@@ -12,6 +12,7 @@ import aiohttp
 from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiClient, ApiError
 from tests.support.cluster.audit import AuditLog
 from tests.support.cluster.commands import Files, Ports, api_server_command, controller_manager_command, etcd_command
+from tests.support.cluster.install_kubernetes import SELECTED
 from tests.support.cluster.kubeconfig import write_kubeconfig
 from tests.support.cluster.kubectl import Kubectl
 from tests.support.cluster.programs import find_program
@@ -55,7 +56,7 @@ class ControlPlane:
         cls,
         directory: Path | None = None,
         *,
-        release: str | None = None,
+        release: str = SELECTED,
         feature_gates: Mapping[str, bool] | None = None,
         controllers: Sequence[str] = (),
         etcd_flags: Sequence[str] = (),
@@ -68,18 +69,19 @@ class ControlPlane:
 
         Args:
             directory: An empty directory for state and logs. Defaults to a temporary directory.
-            release: An older release from `install_kubernetes`, such as `1.29`. Defaults to the pinned release.
-            feature_gates: Gates for both kube-apiserver and kube-controller-manager.
+            release: A minor release that `install_kubernetes` has installed, such as `1.29`.
+            feature_gates: Gates for both kube-apiserver and kube-controller-manager. HPAScaleToZero is on by default,
+                so that every release accepts the same HPAs.
             controllers: The value of `--controllers`. If empty, kube-controller-manager is not started.
             etcd_flags: Extra `--name=value` flags, which override the defaults.
             api_server_flags: Extra flags for kube-apiserver.
             controller_manager_flags: Extra flags for kube-controller-manager.
 
         Raises:
-            ProgramError: A binary has not been built.
+            ProgramError: A binary is not installed.
             ServerError: A component did not become ready.
         """
-        gates = feature_gates or {}
+        gates = {"HPAScaleToZero": True, **(feature_gates or {})}
         async with AsyncExitStack() as cleanup:
             if directory is None:
                 directory = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="hpa-controller-e2e-")))

@@ -1,9 +1,8 @@
-"""Install Helm 3 and Helm 4 from conda-forge into the tool cache. Run by `make e2e-tools`."""
+"""Install Helm 3 and Helm 4 from conda-forge into the tool cache."""
 
 import os
 import re
 import subprocess
-import sys
 from pathlib import Path
 
 from tests.support.cluster.conda import install_programs
@@ -45,11 +44,3 @@ def _is_usable(path: Path, major: int) -> bool:
     result = subprocess.run([path, "version", "--short"], capture_output=True, text=True, check=False, timeout=60)  # noqa: S603
     version = tuple(map(int, re.findall(r"\d+", result.stdout)[:3]))
     return VERSIONS[major] <= version < (major + 1,)
-
-
-if __name__ == "__main__":
-    try:
-        for release in VERSIONS:
-            sys.stdout.write(f"Helm {release}: {install_helm(release)}\n")
-    except ProgramError as error:
-        sys.exit(str(error))

@@ -1,10 +1,9 @@
 """Install the servers of a Kubernetes release into the tool cache, from conda-forge or else from Go modules.
 
-`make e2e-tools` installs the oldest release. `make side-by-side KUBERNETES=1.33` installs another one.
+`make e2e-tools` installs the oldest release, and the release that the variable KUBERNETES selects.
 """
 
 import os
-import sys
 from pathlib import Path
 
 from tests.support.cluster.build import build_missing
@@ -15,6 +14,9 @@ PREBUILT = {"1.29": "1.29.4", "1.30": "1.30.3", "1.31": "1.31.4", "1.32": "1.32.
 """The patch release on conda-forge for each minor release, oldest first."""
 
 OLDEST = next(iter(PREBUILT))
+SELECTED = os.environ.get("KUBERNETES") or list(PREBUILT)[-1]
+"""The release that a control plane runs by default."""
+
 _SERVERS = ("kube-apiserver", "kube-controller-manager")
 _PACKAGES = "k8s.io/kubernetes/cmd/"
 _MODULES = Path(__file__).parent / "releases"
@@ -25,11 +27,16 @@ def list_releases() -> list[str]:
     return sorted([*PREBUILT, *_read_built_releases()])
 
 
+def is_at_least(release: str, minimum: str) -> bool:
+    """Compare two minor releases, such as `1.34`."""
+    return int(release.partition(".")[2]) >= int(minimum.partition(".")[2])
+
+
 def find_server(name: str, release: str) -> Path:
     """Return the path of a cached server of a minor release such as `1.29`. Raise ProgramError if it is missing."""
     path = _get_directory(release) / name
     if not os.access(path, os.X_OK):
-        raise ProgramError(f"{path} is missing: run `python3 -m tests.support.cluster.install_kubernetes {release}`")
+        raise ProgramError(f"{path} is missing: run `make e2e-tools KUBERNETES={release}`")
     return path
 
 
@@ -51,7 +58,7 @@ def install_kubernetes(release: str) -> Path:
 
 
 def _read_built_releases() -> dict[str, list[Tool]]:
-    """Return the servers by minor release: the modules under `releases/`, and the release of all other tests."""
+    """Return the servers by minor release: the modules under `releases/`, and the newest release under `tools/`."""
     groups = [[pinned_tools()[name] for name in _SERVERS]]
     groups += [[read_pins(path, _PACKAGES + name) for name in _SERVERS] for path in _MODULES.glob("*/go.mod")]
     return {".".join(tools[0].version.removeprefix("v").split(".")[:2]): tools for tools in groups}
@@ -65,11 +72,3 @@ def _get_directory(release: str) -> Path:
     if tools[0] in pinned_tools().values():
         return cache_directory()
     return cache_directory() / f"kubernetes-{tools[0].version.removeprefix('v')}"
-
-
-if __name__ == "__main__":
-    try:
-        for selected in sys.argv[1:] or [OLDEST]:
-            sys.stdout.write(f"Kubernetes {selected}: {install_kubernetes(selected)}\n")
-    except ProgramError as error:
-        sys.exit(str(error))

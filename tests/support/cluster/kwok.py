@@ -1,6 +1,6 @@
-"""Simulate nodes and kubelets with KWOK.
+"""Run KWOK, for the tests that need a kubelet's resource metrics or its real streaming code.
 
-Unless a test runs `real_scheduler`, pod templates must set `nodeName` (see `on_node`).
+KWOK needs Go. Other tests use `run_kubelet`, which reads the same pod annotations.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import json
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, Self
 
-from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiClient, ApiError
+from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
 from tests.support.cluster.kwok_stages import METRICS_PATH, USES_CPU, documents, metrics_path
 from tests.support.cluster.programs import find_program
 from tests.support.cluster.server_process import ServerError, ServerProcess, reserve_port
@@ -39,11 +39,11 @@ class Kwok:
     async def start(
         cls, plane: ControlPlane, nodes: int = 1, extra_config: Sequence[Mapping[str, Any]] = ()
     ) -> AsyncIterator[Self]:
-        """Start KWOK and wait until the nodes `kwok-0`, `kwok-1`, ... are ready.
+        """Start KWOK and wait until the nodes `node-0`, `node-1`, ... are ready.
 
         `extra_config` is appended to the configuration in kwok_stages.py. Use at most one KWOK per control plane.
         """
-        names = tuple(f"kwok-{index}" for index in range(nodes))
+        names = tuple(f"node-{index}" for index in range(nodes))
         # KWOK does not set SO_REUSEPORT, so release the port first.
         with reserve_port() as holder:
             port = int(holder.getsockname()[1])
@@ -62,7 +62,7 @@ class Kwok:
         finally:
             await process.stop()
 
-    async def set_cpu_usage(self, amount: str, node: str = "kwok-0") -> None:
+    async def set_cpu_usage(self, amount: str, node: str = "node-0") -> None:
         """Set the default CPU usage per container on a node, such as `150m`."""
         await self._admin.patch(f"{_NODES}/{node}", {"metadata": {"annotations": {USES_CPU: amount}}})
 
@@ -81,37 +81,6 @@ class Kwok:
             )
         except TimeoutError as error:
             raise ServerError(f"{error}; {self.process.last_lines()}") from None
-
-
-@asynccontextmanager
-async def real_scheduler(plane: ControlPlane) -> AsyncIterator[None]:
-    """Run kube-scheduler, without leader election and without its own server. Start it after KWOK."""
-    # Admission taints each new node as not ready, and no node lifecycle controller runs to remove that taint.
-    for node in (await plane.admin.get(_NODES))["items"]:
-        await plane.admin.patch(f"{_NODES}/{node['metadata']['name']}", {"spec": {"taints": None}})
-    kubeconfig = plane.kubeconfig_for("system:kube-scheduler")
-    flags = [f"--kubeconfig={kubeconfig}", "--leader-elect=false", "--secure-port=0"]
-    command = [str(find_program("kube-scheduler")), *flags]
-    process = ServerProcess("kube-scheduler", command, plane.files.logs / "kube-scheduler.log")
-    process.start()
-    try:
-        yield
-        process.check()
-    finally:
-        await process.stop()
-
-
-def on_node(manifest: Mapping[str, Any], annotations: Mapping[str, str], node: str = "kwok-0") -> dict[str, Any]:
-    """Return the workload with its pods bound to a node and annotated for KWOK."""
-    template = manifest["spec"]["template"]
-    metadata = {**template["metadata"], "annotations": dict(annotations)}
-    included = {**template, "metadata": metadata, "spec": {**template["spec"], "nodeName": node}}
-    return {**manifest, "spec": {**manifest["spec"], "template": included}}
-
-
-async def roll_out(admin: ApiClient, path: str, annotations: Mapping[str, str | None]) -> None:
-    """Start a rollout by patching the pod template's annotations. None removes an annotation."""
-    await admin.patch(path, {"spec": {"template": {"metadata": {"annotations": dict(annotations)}}}})
 
 
 def _command(plane: ControlPlane, port: int, extra_config: Sequence[Mapping[str, Any]]) -> list[str]:

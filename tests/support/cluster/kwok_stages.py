@@ -5,17 +5,10 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
+from tests.support.cluster.kubelet import READY, READY_AFTER
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
-
-STARTS_AFTER = "e2e.example.com/starts-after"
-"""The time that the pod stays Pending, such as `2s`. Defaults to 0."""
-
-READY_AFTER = "e2e.example.com/ready-after"
-"""The delay between Running and Ready. Defaults to 0."""
-
-READY = "e2e.example.com/ready"
-"""Set to `false` to make the pod unready."""
 
 USES_CPU = "e2e.example.com/uses-cpu"
 """CPU usage per container, such as `150m`. A pod's annotation overrides its node's."""
@@ -103,7 +96,7 @@ def _stages() -> list[dict[str, Any]]:
     phase = ".status.phase"
     return [
         _stage("node-gets-ready", "Node", [_not_in(is_ready, "True")], {"statusTemplate": _NODE_READY}),
-        _stage("pod-starts", "Pod", [alive, _in(phase, "Pending")], {"statusTemplate": unready}, STARTS_AFTER),
+        _stage("pod-starts", "Pod", [alive, _in(phase, "Pending")], {"statusTemplate": unready}),
         _stage(
             "pod-gets-ready",
             "Pod",

@@ -1,7 +1,7 @@
 """Locate the test control plane's binaries and check them against the pinned versions.
 
 Each directory under `tools/` is a Go module that pins one binary. Its `tool` directive names the main package; a
-local tool has Go sources instead. A few other binaries come from Debian packages.
+local tool has Go sources instead. Prebuilt binaries come from Debian and conda-forge.
 """
 
 from __future__ import annotations
@@ -32,21 +32,15 @@ _VERSION_VARIABLES: dict[str, dict[str, str]] = {
         }.items()
     },
     "sigs.k8s.io/metrics-server": {"k8s.io/client-go/pkg/version.gitVersion": "{version}"},
-    "helm.sh/helm/v3": {"helm.sh/helm/v3/internal/version.version": "{version}"},
     "github.com/kedacore/keda/v2": {"github.com/kedacore/keda/v2/version.Version": "{number}"},
 }
 
 # Go test binaries with sources in this repository, and the module that each one exercises.
 _LOCAL_TOOLS = {"hpa-reference": "k8s.io/kubernetes", "hpa-reference-next": "k8s.io/kubernetes"}
 
-# `make e2e` needs none of these. KEDA links every cloud SDK, and the next Kubernetes release needs a newer Go.
+# `make conformance` needs none of these. KEDA links every cloud SDK, and the next Kubernetes needs a newer Go.
 _ON_DEMAND = {"keda-metrics-apiserver", "keda-operator", "hpa-reference-next"}
 
-# Arguments that print the version, where `--version` does not.
-_VERSION_ARGUMENTS: dict[str, tuple[str, ...]] = {
-    "kubectl": ("version", "--client"),
-    "helm": ("version", "--short"),
-}
 _VERSION_TIMEOUT_S = 20.0
 
 
@@ -135,7 +129,31 @@ class DebianPackage:
         return directory / f".{self.name}.debian"
 
 
+@dataclasses.dataclass(frozen=True, slots=True)
+class CondaProgram:
+    """A binary from a package on conda-forge."""
+
+    name: str
+    package: str
+    version: str
+
+    @property
+    def path(self) -> Path:
+        """The cached file. Its path has the version, so that a new pin is installed again."""
+        return cache_directory() / "conda" / self.package / self.version / self.name
+
+
+CONDA_PROGRAMS = {
+    "actionlint": CondaProgram("actionlint", "actionlint", "1.7.12"),
+    "kube-scheduler": CondaProgram("kube-scheduler", "kubernetes-server", "1.34.3"),
+    "kubeadm": CondaProgram("kubeadm", "kubernetes-node", "1.34.3"),
+    "kubectl": CondaProgram("kubectl", "kubernetes-client", "1.34.3"),
+    "prometheus2": CondaProgram("prometheus", "prometheus", "2.34.0"),
+}
+
 _PACKAGES = (
+    # The etcd on conda-forge is too old for the API server's consistent reads and streaming lists.
+    DebianPackage("etcd-server", ("etcd",), suite="trixie"),
     # Prometheus is very slow to build, and no stable Debian release has version 3.
     DebianPackage("prometheus", ("prometheus", "promtool"), suite="unstable", major_version=3),
     # mmdebstrap lets the image tests run without a container engine.
@@ -159,6 +177,11 @@ def cache_directory() -> Path:
 
 def find_program(name: str) -> Path:
     """Return a binary's path. Raise ProgramError if it is missing or out of date."""
+    if program := CONDA_PROGRAMS.get(name):
+        if reason := _check_executable(program.path):
+            raise ProgramError(f"{program.path}: {reason}; `make e2e-tools` fetches it")
+        return program.path
+
     path = cache_directory() / name
     for package in DEBIAN_PACKAGES.values():
         if name in package.programs:
@@ -170,8 +193,7 @@ def find_program(name: str) -> Path:
     if tool is None:
         raise ProgramError(f"{name} is not pinned: there is no {TOOLS / name / 'go.mod'}")
     if reason := find_problem(tool, path):
-        command = f"python3.11 -m tests.support.cluster.build {name}" if tool.on_demand else "make e2e-tools"
-        raise ProgramError(f"{path}: {reason}; `{command}` builds it")
+        raise ProgramError(f"{path}: {reason}; `python3 -m tests.support.cluster.build {name}` builds it with Go")
     return path
 
 
@@ -209,7 +231,7 @@ def _check_executable(path: Path) -> str | None:
 
 def _check_version(path: Path, pattern: str, expected: str) -> str | None:
     """Return a problem unless the program's version output matches the pattern."""
-    command = [str(path), *_VERSION_ARGUMENTS.get(path.name, ("--version",))]
+    command = [str(path), "--version"]
     try:
         response = subprocess.run(  # noqa: S603  # a binary supplied by the user
             command,

@@ -62,41 +62,41 @@ def write_go(tmp_path: Path, version: str = "go1.99.0", end: str = "") -> str:
 
 def test_missing_or_old_go_is_reported(directory: Path, tmp_path: Path) -> None:
     for path in ("/nowhere", write_go(tmp_path, "go1.25.9")):
-        result = run(directory, "kubectl", path=path)
+        result = run(directory, "kube-apiserver", path=path)
         assert result.returncode == 1
         assert "or newer" in result.stderr
 
 
 def test_failed_build_shows_output_and_leaves_no_binary(directory: Path, tmp_path: Path) -> None:
-    failed = run(directory, "kubectl", path=write_go(tmp_path, end="echo 'missing go.sum entry' >&2; exit 3"))
+    failed = run(directory, "kube-apiserver", path=write_go(tmp_path, end="echo 'missing go.sum entry' >&2; exit 3"))
     assert failed.returncode == 1
     assert "ended with status 3:\n  missing go.sum entry\n" in failed.stderr
     assert "Traceback" not in failed.stderr
-    assert not (directory / "kubectl").exists()
-    assert not (directory / ".kubectl.unfinished").exists()
+    assert not (directory / "kube-apiserver").exists()
+    assert not (directory / ".kube-apiserver.unfinished").exists()
 
 
 def test_binary_is_cached_until_pins_change(directory: Path, tmp_path: Path) -> None:
     path = write_go(tmp_path)
-    built = run(directory, "kubectl", path=path)
+    built = run(directory, "kube-apiserver", path=path)
     assert built.returncode == 0, built.stderr
     calls = directory / "calls"
     (call,) = calls.read_text().splitlines()
-    tool = pinned_tools()["kubectl"]
+    tool = pinned_tools()["kube-apiserver"]
     assert call.startswith(f"0 -mod=readonly local {tool.directory} build ")
-    assert call.endswith(" k8s.io/kubernetes/cmd/kubectl")
+    assert call.endswith(" k8s.io/kubernetes/cmd/kube-apiserver")
     assert "-trimpath" in call
     assert f"-X=k8s.io/component-base/version.gitVersion={tool.version}" in call
 
-    assert run(directory, "kubectl", path=path).returncode == 0
+    assert run(directory, "kube-apiserver", path=path).returncode == 0
     assert len(calls.read_text().splitlines()) == 1
 
-    stamp = directory / ".kubectl.stamp"
+    stamp = directory / ".kube-apiserver.stamp"
     stamp.write_text(stamp.read_text().replace(tool.digest(), "0" * 64))
-    rebuilt = run(directory, "kubectl", path=path)
+    rebuilt = run(directory, "kube-apiserver", path=path)
     assert "out of date" in rebuilt.stdout
     assert len(calls.read_text().splitlines()) == 2
-    assert run(directory, "kubectl", "--list").stdout.endswith(": ready\n")
+    assert run(directory, "kube-apiserver", "--list").stdout.endswith(": ready\n")
 
 
 def test_digest_covers_local_sources(tmp_path: Path) -> None:
@@ -109,8 +109,8 @@ def test_digest_covers_local_sources(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("suffix", "is_usable"), [("", True), ("0", False), ("-rc.0", False)])
 def test_user_supplied_binary_must_report_pinned_version(directory: Path, suffix: str, *, is_usable: bool) -> None:
-    write_program(directory / "etcd", f"#!/bin/sh\necho 'etcd {pinned_tools()['etcd'].version}{suffix}'\n")
-    assert run(directory, "etcd", "--list").stdout.endswith(": ready\n") is is_usable
+    write_program(directory / "kwok", f"#!/bin/sh\necho 'kwok {pinned_tools()['kwok'].version}{suffix}'\n")
+    assert run(directory, "kwok", "--list").stdout.endswith(": ready\n") is is_usable
 
 
 # Fake apt-get and dpkg-deb. `split_off` lists binaries that have their own package.

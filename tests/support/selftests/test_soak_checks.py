@@ -25,7 +25,8 @@ def samples(per_ten_minutes_kib: float = 0.0, outlier_kib: float = 0.0, **last: 
     created = []
     for index in range(40):
         at_s = 45.0 * index
-        memory = (100_000 + per_ten_minutes_kib * at_s / 600 + outlier_kib * (index % 13 == 12)) * KIB
+        spike_kib = outlier_kib if index % 13 == 12 else 0
+        memory = (100_000 + per_ten_minutes_kib * at_s / 600 + spike_kib) * KIB
         late = last if index >= 30 else {}
         sockets = late.get("sockets", 60.0) + index % 3
         files = late.get("files", 20.0) + index % 4

@@ -269,8 +269,8 @@ def test_from_object_cache_holds_weak_references() -> None:
 @pytest.mark.parametrize(("requirements", "values"), [(SELECTOR_REQUIREMENTS_MAX, 1), (1, SELECTOR_VALUES_MAX)])
 def test_size_is_limited_in_both_notations(requirements: int, values: int) -> None:
     def build(extra: int) -> LabelSelector:
-        names = tuple(f"v{index}" for index in range(values + extra * (values > 1)))
-        keys = (f"k{index}" for index in range(requirements + extra * (requirements > 1)))
+        names = tuple(f"v{index}" for index in range(values + extra if values > 1 else values))
+        keys = (f"k{index}" for index in range(requirements + extra if requirements > 1 else requirements))
         return LabelSelector((), tuple(LabelSelectorRequirement(key, "In", names) for key in keys))
 
     assert selectors.parse(str(build(0)).replace(" In ", " in ")) == selectors.from_object(build(0))

@@ -40,7 +40,12 @@ class RecordingHandler:
         self._store = store
 
     def on_change(self, old: FakeObject | None, new: FakeObject | None) -> None:
-        action = "added" if old is None else "deleted" if new is None else "changed"
+        if old is None:
+            action = "added"
+        elif new is None:
+            action = "deleted"
+        else:
+            action = "changed"
         self.events.append((action, (new or old or FakeObject("")).name))
         self.snapshots.append(set(self._store))
 

@@ -9,6 +9,7 @@ import pytest
 from lab.apiserver.errors import StatusError
 from lab.apiserver.resources import CRD
 from lab.apiserver.tables import build_table
+from tests.support.json_tree import list_keys
 from tests.support.lab.objects import DEPLOYMENTS, HPAS, deployment, hpa, rollout_definition
 from tests.unit.lab.simulator import Simulator
 
@@ -63,8 +64,7 @@ _OBJECTS: dict[str, dict[str, Any]] = {
 
 def _mutate(value: Any) -> Iterator[Any]:
     """Yield copies of a JSON value in which one field or item is replaced or removed."""
-    keys = value if isinstance(value, dict) else range(len(value)) if isinstance(value, list) else ()
-    for key in keys:
+    for key in list_keys(value):
         for replacement in (*_VALUES, *_mutate(value[key])):
             changed = copy.copy(value)
             if replacement is _REMOVED:

@@ -1,4 +1,4 @@
-"""Observe a real Deployment on KWOK through the same interface as WorkloadSimulator."""
+"""Observe a real Deployment through the same interface as WorkloadSimulator."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def with_surge_of_one(manifest: Mapping[str, Any]) -> dict[str, Any]:
     return {**manifest, "spec": {**manifest["spec"], "strategy": strategy}}
 
 
-class KwokWorkload:
+class ObservedDeployment:
     """An async context manager that passes the Deployment's Running pods to `on_pods` whenever pods change."""
 
     def __init__(
