@@ -6,7 +6,6 @@ The `EventCorrelator` aggregates, deduplicates and rate limits events. The `Even
 import asyncio
 from collections import Counter, deque
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -21,7 +20,7 @@ from controller.kube.bulkhead import build_api_bulkhead
 from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading, Terminating, TransportError
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
-from controller.kube.retry import Random, call_with_retries
+from controller.kube.retry import Random
 from controller.util.clock import Clock
 from controller.util.fairness import REQUESTER, FairSemaphore, Requester
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339
@@ -208,13 +207,7 @@ class EventRecorder:
 
     async def _record(self, correlated: CorrelatedEvent) -> None:
         """Write an event and retry transient errors, like client-go's `recordToSink`."""
-
-        async def write(_: bool) -> None:  # noqa: FBT001
-            async with self._bulkhead.permit(correlated.hpa.namespace):
-                await self._write(correlated)
-
-        build_retrying = partial(
-            tenacity.AsyncRetrying,
+        retrying = tenacity.AsyncRetrying(
             stop=tenacity.stop_after_attempt(ATTEMPTS_MAX),
             # A random first delay keeps clients from retrying all at once after an outage.
             wait=lambda state: RETRY_S * (self._random() if state.attempt_number == 1 else 1),
@@ -222,7 +215,10 @@ class EventRecorder:
             reraise=True,
         )
         try:
-            await call_with_retries(write, build_retrying)
+            async for attempt in retrying:
+                with attempt:
+                    async with self._bulkhead.permit(correlated.hpa.namespace):
+                        await self._write(correlated)
         except Exception as error:  # noqa: BLE001 - one event must not stop the recorder
             # A lost Lease is logged by the elector, and a terminating namespace is normal.
             log = _log.debug if isinstance(error, NotLeading | Terminating) else _log.warning

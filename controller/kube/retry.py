@@ -1,10 +1,10 @@
 """Backoff for tenacity, with injectable time and randomness."""
 
 import math
-from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from collections.abc import Callable
+from typing import Final
 
-from tenacity import AsyncRetrying, RetryCallState
+from tenacity import RetryCallState
 from tenacity.wait import wait_base
 
 from controller.kube.errors import ServerFailure, Throttled
@@ -20,23 +20,6 @@ WATCH_MAX_S: Final = 30.0
 WATCH_RESET_S: Final = 120.0
 RETRY_AFTER_MAX_S: Final = 60.0
 """Caps Retry-After, so that a proxy's maintenance response cannot suspend a watch for hours."""
-
-
-T = TypeVar("T")
-
-
-async def call_with_retries(call: Callable[[bool], Awaitable[T]], build_retrying: Callable[[], AsyncRetrying]) -> T:
-    """Return `call(is_retry)`. Enter tenacity only after a failure, because its objects are costly cyclic garbage."""
-    try:
-        return await call(False)  # noqa: FBT003 - a Callable has no keyword arguments
-    except Exception as error:  # noqa: BLE001 - tenacity decides
-        first_error = error
-    async for attempt in build_retrying():
-        with attempt:
-            if attempt.retry_state.attempt_number == 1:
-                raise first_error
-            return await call(True)  # noqa: FBT003
-    raise AssertionError("tenacity re-raises the last error")
 
 
 def get_retry_after_s(state: RetryCallState) -> float | None:

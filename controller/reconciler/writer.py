@@ -19,7 +19,6 @@ from controller.api.objects import EventSink, HorizontalPodAutoscaler, ScaleInte
 from controller.api.observed import Scale, ScaleFailure
 from controller.api.status import Status
 from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading, WriteBlocked
-from controller.kube.retry import call_with_retries
 from controller.reconciler.status_throttle import StatusThrottle
 from controller.reconciler.sync import Sync
 from controller.reconciler.write_gate import AutoscalerDeleted, WriteGate
@@ -85,21 +84,18 @@ class Writer:
         if must_announce_zero and (status_error := await self._announce_zero(sync, decision, now)):
             return WriteFailed(status_error)
 
-        async def write(is_retry: bool) -> None:  # noqa: FBT001
-            nonlocal reading
-            if is_retry:
-                reading = await self._refresh_scale(sync, reading)
-            await self._write_scale(sync, reading, replicas)
-
-        build_retrying = partial(
-            tenacity.AsyncRetrying,
+        retrying = tenacity.AsyncRetrying(
             retry=tenacity.retry_if_exception_type(Conflict),
             stop=tenacity.stop_after_attempt(SCALE_WRITES_MAX - sync.write_count),
             wait=_CONFLICT_WAIT,
             reraise=True,
         )
         try:
-            await call_with_retries(write, build_retrying)
+            async for attempt in retrying:
+                with attempt:
+                    if attempt.retry_state.attempt_number > 1:
+                        reading = await self._refresh_scale(sync, reading)
+                    await self._write_scale(sync, reading, replicas)
         except WriteBlocked:
             return None
         except ApiError as error:

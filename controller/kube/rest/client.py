@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from functools import partial
 from http import HTTPStatus
 from typing import Final, TypeVar
 
@@ -17,7 +16,7 @@ from controller.kube.rest.bodies import BodyReader
 from controller.kube.rest.connection import Connection
 from controller.kube.rest.error_mapping import error_from_response
 from controller.kube.rest.request import Operation, Request
-from controller.kube.retry import Random, call_with_retries, get_retry_after_s
+from controller.kube.retry import Random, get_retry_after_s
 
 REQUEST_TIMEOUT_S: Final = 30.0
 ATTEMPTS_MAX: Final = 5
@@ -192,11 +191,6 @@ class RestClient:
             if may_send is not None:
                 may_send()
 
-        async def send(is_retry: bool) -> T:  # noqa: FBT001
-            if is_retry:
-                await limiter.throttle()
-            return await self._send(Request(operation, check_write), request_class, read)
-
         if not self._has_logged_in:
             # An interactive login may outlast the request timeout. A failure is cached, and `_send` reports it.
             with suppress(CredentialsError):
@@ -211,7 +205,8 @@ class RestClient:
                 is_queued = False
                 if (deadline_s := timeout.when()) is None:
                     timeout.reschedule(deadline_s := self._time_s() + timeout_s)
-                return await call_with_retries(send, partial(self._retry_until, deadline_s))
+                retrying = self._retry_until(deadline_s, limiter.throttle)
+                return await retrying(self._send, Request(operation, check_write), request_class, read)
         except TimeoutError as error:
             message = f"request timed out after {timeout_s:g} s"
             if is_queued:
@@ -223,8 +218,13 @@ class RestClient:
                 await self._connection.reconnect()
             raise TransportError(message) from error
 
-    def _retry_until(self, deadline_s: float) -> tenacity.AsyncRetrying:
+    def _retry_until(self, deadline_s: float, throttle: Callable[[], Awaitable[None]]) -> tenacity.AsyncRetrying:
+        async def sleep_and_throttle(delay_s: float) -> None:
+            await asyncio.sleep(delay_s)
+            await throttle()
+
         return tenacity.AsyncRetrying(
+            sleep=sleep_and_throttle,
             retry=lambda state: get_retry_after_s(state) is not None,
             wait=lambda state: (get_retry_after_s(state) or 0.0) * (1 + _RETRY_JITTER * self._random()),
             stop=lambda state: (
