@@ -204,10 +204,6 @@ chromium: $(VENV)/.development
 screenshots: chromium ## Update the dashboard's screenshots in docs/images
 	$(BIN)/python -m tests.e2e.dashboard.screenshots
 
-.PHONY: bench-quality
-bench-quality: $(VENV)/.development ## Score the predictive floor on the two-week CSV files in TRACES
-	@$(BIN)/python -m tests.benchmarks.quality "$(or $(TRACES),$(error set TRACES to a directory of CSV files))"
-
 .PHONY: fuzz
 fuzz: $(VENV)/.development ## Fuzz the decoders and a running controller (options in FUZZ)
 	$(BIN)/python -m tests.fuzz $(FUZZ)

@@ -46,7 +46,6 @@ nav:
       - guides/dashboard.md
       - guides/explain.md
       - guides/lint.md
-      - guides/predictive.md
       - guides/lab.md
       - guides/legacy.md
       - guides/plugins.md
@@ -55,7 +54,6 @@ nav:
       - concepts/alternatives.md
       - architecture.md
       - concepts/performance.md
-      - concepts/scaling-quality.md
       - concepts/reliability.md
       - concepts/security.md
       - decisions/README.md

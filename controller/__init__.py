@@ -9,8 +9,8 @@ The design is that of a client-go controller. Start reading at `reconciler/contr
 5. `algorithm`: pure functions compute the replica count, the status and the events.
 6. `kube`: the API server client writes them while this instance holds the Lease.
 
-Opt-in features use the same loop: `algorithm.extensions` (safeguards, pause, fallback, schedule and the predictive
-floor, with its daily `forecast`), `algorithm.legacy` (Kubernetes 1.5) and `api.sharding`.
+Opt-in features use the same loop: `algorithm.extensions` (safeguards, pause, fallback and schedule),
+`algorithm.legacy` (Kubernetes 1.5) and `api.sharding`.
 
 `manager` builds, starts and stops these components. `server` and `telemetry` expose health, metrics and logs. `api` and
 `util` hold the shared types and helpers. That is the whole controller.

@@ -6,7 +6,6 @@ from typing import Final, Literal, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from controller.api.spec import MetricSpec
 from controller.util.timestamps import NANOSECONDS
 
 Direction = Literal["up", "down"]
@@ -50,40 +49,6 @@ class RolloutState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     warm: Mapping[str, int | None] = {}
 
 
-class LoadMinute(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The load of one metric in the minute from `at_ns`, in pods at the target.
-
-    Attributes:
-        pods: The number of pods that reported `highest`, or 0 for an Object or External metric.
-        lowest_ratio: The lowest usage ratio per pod.
-    """
-
-    at_ns: int
-    first: float
-    highest: float
-    pods: int
-    lowest_ratio: float
-
-
-class RecentLoad(msgspec.Struct, frozen=True, gc=False):
-    """The predictive floor's state for one metric. Loads are in pods at the target, and times are monotonic.
-
-    Attributes:
-        level, variation: Exponential averages of the load, and of its change within two minutes.
-        measured_ns, weight_ns: The time of the last measurement, and the time that the averages cover.
-        replicas: The floor that the averages call for.
-        minutes: The last 30 minutes, oldest first.
-    """
-
-    metric: MetricSpec
-    level: float = 0.0
-    variation: float = 0.0
-    measured_ns: int = 0
-    weight_ns: int = 0
-    replicas: int = 0
-    minutes: tuple[LoadMinute, ...] = ()
-
-
 class ExtensionState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """The state of the extensions.
 
@@ -95,7 +60,6 @@ class ExtensionState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         delayed_since_ns: The monotonic time since which the safeguards have delayed a change, by direction.
             `delay.limit_to_warm_up` can move it back.
         builtin_recommendations: The built-in controller's recommendations, or None if they equal this controller's.
-        recent_load: The predictive floor's state for each metric that had a value in the last 30 minutes.
     """
 
     failing_since_ns: int | None = None
@@ -104,7 +68,6 @@ class ExtensionState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     rollout: Mapping[int, RolloutState] = {}
     delayed_since_ns: Mapping[Direction, int] = {}
     builtin_recommendations: tuple[Recommendation, ...] | None = None
-    recent_load: tuple[RecentLoad, ...] = ()
 
 
 class History(msgspec.Struct, frozen=True, gc=False):

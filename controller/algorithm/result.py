@@ -92,7 +92,6 @@ class Effect(msgspec.Struct, frozen=True, gc=False):
         name: The extension, such as `owned-pods`. It becomes a metric label and a condition reason.
         message: A description for users. Every change of the message causes a status write.
         floor, ceiling: Bounds on the desired replica count, or None.
-        observed_floor: A floor that is shown in charts but not applied.
         delays: The direction of the change that a safeguard holds back, or None.
     """
 
@@ -100,7 +99,6 @@ class Effect(msgspec.Struct, frozen=True, gc=False):
     message: str
     floor: int | None = None
     ceiling: int | None = None
-    observed_floor: int | None = None
     delays: Direction | None = None
 
 

@@ -95,7 +95,6 @@ class Extensions(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, 
     warm_up_ns: int = 0
     pause: Pause | None = None
     fallback: Fallback | None = None
-    predictive: Literal["observe", "enforce"] | None = None
     schedule: tuple[Window, ...] = ()
     sync_period_ns: int = 0
 
@@ -138,12 +137,6 @@ def _parse_sync_period(text: str) -> int:
     return period_ns
 
 
-def _parse_predictive(text: str) -> str:
-    if text not in ("observe", "enforce"):
-        raise ValueError(f"expected observe or enforce, got {text!r}")
-    return text
-
-
 def _build_yaml_parser(schema: type[_T]) -> Callable[[str], _T]:
     def parse(text: str) -> _T:
         # The parser's time is quadratic in the nesting depth.
@@ -164,7 +157,6 @@ ANNOTATIONS: Final = {
     "algorithm": Annotation("algorithm", parse_algorithm, "legacy"),
     "safeguards": Annotation("safeguards", parse_safeguards, "rollout,outage"),
     "sync-period": Annotation("sync_period_ns", _parse_sync_period, "3s"),
-    "predictive": Annotation("predictive", _parse_predictive, "observe"),
     "warm-up": Annotation("warm_up_ns", _parse_delay, "90s"),
     "pause": Annotation("pause", _build_yaml_parser(Pause), '{direction: down, until: "2030-01-31T12:00:00Z"}'),
     "fallback": Annotation("fallback", _build_yaml_parser(Fallback), "{replicas: 10, after: 5m}"),
@@ -224,6 +216,8 @@ def _parse_value(name: str, text: str) -> tuple[object, str]:
 
 @cache_by_size(8 * 1024 * 1024)
 def _describe_unknown(name: str) -> str:
+    if name == "predictive":
+        return f"the predictive floor was removed in 0.6.0; for known daily peaks, use {PREFIX}schedule"
     names = [key.removeprefix(PREFIX) for key in KEYS]
     if similar := difflib.get_close_matches(name.lower(), names, n=1):
         return f"unknown annotation; did you mean {PREFIX}{similar[0]}?"

@@ -63,12 +63,6 @@ UNKNOWN_ANNOTATIONS_MAX: Final = 20
 SCHEDULE_WINDOWS_MAX: Final = 100
 """The windows of a schedule. YAML aliases could otherwise fit a thousand windows into one annotation."""
 
-PREDICTIVE_QUERIES_MAX: Final = 10
-"""The distinct queries of a predictive floor. Each costs one range request per day of history."""
-
-PREDICTIVE_READ_MAX_S: Final = 180.0
-"""The time in which the history of one HPA must be read. Other HPAs wait for their plans meanwhile."""
-
 EVENT_CHARACTERS_MAX: Final = 4_096
 """The length at which the message of an event is truncated. The spam filter limits the number of events."""
 

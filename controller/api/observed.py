@@ -278,13 +278,6 @@ def _normalize_timestamp(at_ns: int | None) -> int | None:
     return None if at_ns == ZERO_TIME_NS else at_ns
 
 
-class Forecast(msgspec.Struct, frozen=True, gc=False):
-    """The current predictive floor and its back-test result, or None and the reason for having no floor."""
-
-    replicas: int | None
-    detail: str
-
-
 class ExtensionInputs(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, gc=False):
     """The inputs that only extensions use.
 
@@ -298,7 +291,6 @@ class ExtensionInputs(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=T
     created_ns: int | None = None
     replica_set_owners: Mapping[str, Owner | None] = {}
     has_exclusive_target: bool = False
-    forecast: Forecast | None = None
 
 
 class Observation(msgspec.Struct, frozen=True, gc=False):

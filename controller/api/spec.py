@@ -339,28 +339,6 @@ def get_source_name(metric: MetricSpec) -> str:
     return "" if isinstance(metric, UnknownMetric) else metric.metric.name
 
 
-def load_key(metric: MetricSpec) -> str:
-    """Return the metric's name in flags and messages, such as `cpu` or `app/cpu` for a container."""
-    name = get_source_name(metric)
-    return f"{metric.container}/{name}" if isinstance(metric, ContainerResourceMetric) else name
-
-
 def is_cpu(metric: MetricSpec) -> bool:
     """Return whether the metric is the CPU usage of pods or containers."""
     return isinstance(metric, ResourceMetric | ContainerResourceMetric) and metric.name == "cpu"
-
-
-def get_target_per_pod(metric: MetricSpec, request: float) -> float:
-    """Return the target in the metric's unit, given the pod's resource request."""
-    target = get_effective_target(metric)
-    return request * target.amount / 100 if target.field == "averageUtilization" else target.amount / 1000
-
-
-def get_load_metrics(autoscaler: Autoscaler) -> list[MetricSpec]:
-    """Return the metrics whose total is independent of the replica count. Memory and Value targets do not qualify."""
-    return [
-        metric
-        for metric in autoscaler.metrics
-        if is_cpu(metric)
-        or not (isinstance(metric, ResourceMetric | ContainerResourceMetric) or has_value_target(metric))
-    ]

@@ -11,7 +11,6 @@ import structlog
 from prometheus_client.core import Metric
 
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.forecast.forecaster import Forecaster
 from controller.informer.factory import InformerFactory
 from controller.kube.discovery import Discovery, ServerInfoReader, wait_for_server
 from controller.kube.events import EventRecorder
@@ -73,7 +72,6 @@ class ControlLoop:
     """The queue, the controller and the components that its syncs use.
 
     Attributes:
-        forecaster: None without `--prometheus-url`.
         status_throttle: None with `--status-update-budget=0`.
     """
 
@@ -82,7 +80,6 @@ class ControlLoop:
     handler: EnqueueHandler
     histories: HistoryCache
     metrics: MetricsRouter
-    forecaster: Forecaster | None
     status_throttle: StatusThrottle | None
 
 
@@ -180,8 +177,6 @@ class Manager:
         spawn(self.addon.run())
         spawn(self.modes.warn_periodically())
         spawn(self.server.follow_certificate())
-        if self.control_loop.forecaster is not None:
-            spawn(self.control_loop.forecaster.run())
         spawn(LoopLag(self.monitor.registry).run())
         if self.api.elector is not None:
             spawn(self.api.elector.run(self.api.client))

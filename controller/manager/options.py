@@ -399,13 +399,6 @@ def from_arguments(args: argparse.Namespace) -> Options:
     return options
 
 
-def parse_options(*flags: str) -> Options:
-    """Parse and validate flags of `run`. Like argparse, exit if a flag is unknown or malformed."""
-    parser = argparse.ArgumentParser(allow_abbrev=False)
-    add_flags(parser)
-    return from_arguments(parser.parse_args(flags))
-
-
 def get_builtin_flags() -> dict[str, Flag]:
     """Return the flags that kube-controller-manager has too and that affect decisions, by field of `Options`."""
     prefixes = ("--horizontal-pod-autoscaler-", "--emulated-version", "--feature-gates")

@@ -11,7 +11,6 @@ import msgspec
 from controller.algorithm.record import SyncObserver, SyncRecord
 from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Settings
-from controller.forecast.forecaster import Forecaster
 from controller.informer.factory import InformerFactory
 from controller.informer.owners import ReplicaSetOwners
 from controller.informer.scales import CachedScaleClient
@@ -214,7 +213,6 @@ def _build_control_loop(
     autoscalers = informers.autoscalers
     selector_index = SelectorIndex()
     annotated = options.sources.query_annotations
-    forecaster = None if metrics.history is None else Forecaster(metrics.history, clock, query_annotations=annotated)
     throttle = None
     if budget := options.status_update_budget:
         time_s = asyncio.get_running_loop().time
@@ -231,9 +229,7 @@ def _build_control_loop(
     gate = WriteGate(autoscalers, informers.is_fresh, api.leadership, foreign_writers)
     steps = SyncSteps(
         gate=gate,
-        fetcher=Fetcher(
-            autoscalers, scales, histories, reader, clock, options.sync_period_s, forecaster.get if forecaster else None
-        ),
+        fetcher=Fetcher(autoscalers, scales, histories, reader, clock, options.sync_period_s),
         writer=Writer(
             scales,
             KubeStatusWriter(api.client, options.workers),
@@ -252,7 +248,7 @@ def _build_control_loop(
     for event_handler in (throttle, handler, api.event_recorder, foreign_writers):
         if event_handler is not None:
             informers.add_event_handler(event_handler)
-    return ControlLoop(queue, controller, handler, histories, metrics, forecaster, throttle)
+    return ControlLoop(queue, controller, handler, histories, metrics, throttle)
 
 
 def _build_metrics_client(

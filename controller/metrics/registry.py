@@ -18,7 +18,6 @@ from controller.metrics.prometheus.catalog import Catalog
 from controller.metrics.prometheus.client import PrometheusMetricsClient
 from controller.metrics.prometheus.configured import ConfiguredMetricsClient, ConfiguredQueries, read_configured_queries
 from controller.metrics.prometheus.evaluation import PodLister
-from controller.metrics.prometheus.history import LoadHistory
 from controller.metrics.prometheus.mapper import ResourceMapper
 from controller.metrics.prometheus.rules import AdapterRules, read_rules
 from controller.metrics.prometheus.runner import QueryRunner
@@ -88,7 +87,6 @@ def build_metrics_router(
         ages=ages,
         annotated=annotated,
         configured=configured,
-        history=LoadHistory(runner.server, by_rules.render_rule if by_rules else None, policy, configured),
         prometheus=runner.server,
         by_rules=by_rules,
         policy=policy,

@@ -23,7 +23,6 @@ from controller.metrics.prometheus.annotated import AnnotationMetricsClient
 from controller.metrics.prometheus.catalog import RETRY_S
 from controller.metrics.prometheus.client import PrometheusMetricsClient
 from controller.metrics.prometheus.configured import ConfiguredMetricsClient
-from controller.metrics.prometheus.history import LoadHistory
 from controller.metrics.prometheus.listing import list_metrics
 from controller.metrics.prometheus.runner import trace_read
 from controller.metrics.prometheus.server import PrometheusServer
@@ -112,14 +111,12 @@ class MetricsRouter:
         ages: SampleAgeFilter,
         annotated: AnnotationMetricsClient | None = None,
         configured: ConfiguredMetricsClient | None = None,
-        history: LoadHistory | None = None,
         prometheus: PrometheusServer | None = None,
         by_rules: PrometheusMetricsClient | None = None,
         policy: QueryPolicy = DEFAULT_POLICY,
     ) -> None:
         """Create a router. `configured` comes first. Other queries with PromQL need `annotated`."""
         self.policy = policy
-        self.history = history
         self.prometheus = prometheus
         self.by_rules = by_rules
         self._ages = ages
@@ -215,10 +212,8 @@ class MetricsRouter:
         """Close each client once, even if it serves several families."""
         for source in {id(source): source for chain in self._chains.values() for _, source in chain}.values():
             await source.close()
-        if self._annotated is not None:
-            await self._annotated.close()
-        if self.history is not None:
-            await self.history.close()
+        if self.prometheus is not None:
+            await self.prometheus.close()
 
     def _postprocess(self, family: Family, source: str, namespace: str, reading: Reading) -> Reading:
         """Set the reading's origin and drop old samples."""

@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
@@ -21,7 +20,7 @@ from controller.api.limits import (
     check_samples,
 )
 from controller.api.objects import HorizontalPodAutoscaler, ScaleInterface, ScaleReading
-from controller.api.observed import Forecast, Observation, ReadFailure, Reading, Scale, ScaleFailure, count_samples
+from controller.api.observed import Observation, ReadFailure, Reading, Scale, ScaleFailure, count_samples
 from controller.api.selector_index import SelectorIndex
 from controller.api.selectors import Selector
 from controller.api.spec import (
@@ -93,7 +92,6 @@ class Fetcher:
         metrics: "MetricsReader",
         clock: Clock,
         period_s: float,
-        get_forecast: Callable[[Autoscaler, bytes, Observation], Forecast] | None = None,
     ) -> None:
         """Create the fetcher. `period_s` is the default sync period, after which results are outdated."""
         self._autoscalers = autoscalers
@@ -102,7 +100,6 @@ class Fetcher:
         self._metrics = metrics
         self._clock = clock
         self._period_s = period_s
-        self._get_forecast = get_forecast
         self._tasks: set[asyncio.Task[Inputs]] = set()
 
     async def fetch(self, sync: Sync) -> Inputs | None:
@@ -161,9 +158,6 @@ class Fetcher:
         scale_read_ns = self._clock.now().monotonic_ns
 
         observation, durations_s = await self._metrics.observe(sync.autoscaler, hpa, reading.scale, self._period_s)
-        if self._get_forecast is not None and hpa.spec.extensions.predictive:
-            forecast = self._get_forecast(sync.autoscaler, hpa.metadata, observation)
-            observation = replace(observation, extensions=replace(observation.extensions, forecast=forecast))
         if history.value.recommendations is None:
             # Upstream's recordInitialRecommendation runs before the metrics are read. This matters for a 0 s window.
             observation = replace(observation, scale_read_ns=scale_read_ns)

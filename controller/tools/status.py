@@ -38,8 +38,6 @@ _ROUNDING_MAX: Final = 0.000999
 _TARGET_REASONS: Final = ("InvalidSelector", "AmbiguousSelector", "LimitExceeded")
 _LOWERING_REASONS: Final = ("TooManyReplicas", "ScaleUpLimit", conditions.SCALE_UP_STABILIZED.reason)
 _RAISING_REASONS: Final = ("TooFewReplicas", "ScaleDownLimit", conditions.SCALE_DOWN_STABILIZED.reason)
-_PASSIVE_EXTENSIONS: Final = ("pause", "predictive-inactive", "predictive-observe")
-"""Active extensions that never set a count of their own."""
 
 
 def summarize_status(
@@ -222,7 +220,8 @@ def _read_limit(hpa: Autoscaler, status: Status, deciding: MetricValue | None) -
     limit = _read_conditions(hpa, status, needed)
     within_bounds = min(max(needed, hpa.replicas_min), hpa.spec.replicas_max)
     is_unexplained = limit not in ("window", "rate") and desired != within_bounds
-    if is_unexplained and not set(extensions).issubset(_PASSIVE_EXTENSIONS):
+    may_set_count = any(name != "pause" for name in extensions)
+    if is_unexplained and may_set_count:
         return "extension"
     return limit
 

@@ -102,10 +102,9 @@ class Point(msgspec.Struct, frozen=True, rename="camel", gc=False):
     Attributes:
         at_ms: Unix time in milliseconds.
         metrics: The values of all metrics except guards.
-        floor: The highest minimum set by an extension, such as a schedule or a prediction.
+        floor: The highest minimum set by an extension, such as a schedule.
         revisions: The template hashes of the pods. A new hash indicates a rollout.
         extensions: The names of the active extensions, such as `pause`.
-        observed_floor: The predictive floor in `observe` mode, which is not applied.
     """
 
     at_ms: int
@@ -119,7 +118,6 @@ class Point(msgspec.Struct, frozen=True, rename="camel", gc=False):
     revisions: tuple[str, ...]
     error: str
     extensions: tuple[str, ...] = ()
-    observed_floor: int | None = None
     replicas_min: int | None = None
     replicas_max: int | None = None
 
@@ -301,9 +299,6 @@ def build_point(wall_ns: int, spec: Spec, pods: tuple[Pod, ...], decision: Decis
         revisions=tuple(hashes),
         error=write.message if isinstance(write, WriteFailed) else error,
         extensions=tuple(effect.name for effect in decision.effects),
-        observed_floor=next(
-            (item.observed_floor for item in decision.effects if item.observed_floor is not None), None
-        ),
         replicas_min=1 if spec.replicas_min is None else spec.replicas_min,
         replicas_max=spec.replicas_max,
     )
@@ -419,8 +414,7 @@ def find_binding_effect(decision: Decision) -> Effect | None:
         return None
     bounding = [item for item in decision.effects if (item.floor, item.ceiling) != (None, None)]
     exact = [item for item in bounding if decision.desired in (item.floor, item.ceiling)]
-    inactive = ("predictive-inactive", "predictive-observe")
-    others = [item for item in decision.effects if item not in bounding and item.name not in inactive]
+    others = [item for item in decision.effects if item not in bounding]
     return next(iter((*reversed(exact), *others, *bounding)), None)
 
 

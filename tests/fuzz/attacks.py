@@ -307,7 +307,6 @@ def enable_extensions(tenant: Tenant) -> None:
     """Enable everything that makes a sync more frequent or more expensive."""
     tenant.annotate("safeguards", "all")
     tenant.annotate("sync-period", "1ns")
-    tenant.annotate("predictive", "enforce")
     tenant.annotate("warm-up", tenant.random.choice(("1ns", "2562047h")))
     tenant.annotate("fallback", "{replicas: 2147483647, after: 0s}")
     tenant.spec["metrics"] += [build_metric("External", METRIC)] * tenant.count(90)

@@ -14,7 +14,6 @@ from controller.algorithm.record import SyncRecord
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.kube.config import load
 from controller.manager.manager import Manager
-from controller.manager.options import parse_options
 from controller.manager.wiring import build_manager
 from controller.tools.addon import Introspection
 from lab.apiserver.errors import StatusError
@@ -24,6 +23,7 @@ from tests.fuzz import bad_responses, corpus
 from tests.fuzz.log_counter import LogCounter
 from tests.fuzz.mutations import encode, mutate_structure
 from tests.fuzz.proxy import Proxy
+from tests.support.options import parse_options
 
 PERIOD_S: Final = 1.0
 ROUND_S: Final = 0.25

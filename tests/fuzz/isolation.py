@@ -21,7 +21,6 @@ import structlog
 from controller.algorithm.record import SyncRecord
 from controller.kube.config import load
 from controller.manager.manager import Manager
-from controller.manager.options import parse_options
 from controller.manager.wiring import build_manager
 from controller.tools.addon import Introspection
 from lab.apiserver.errors import StatusError
@@ -31,6 +30,7 @@ from tests.fuzz.cpu_time import IS_METERED, MeteredLoop
 from tests.fuzz.mutations import encode
 from tests.fuzz.tenants import RULES, SECRET, TenantCluster, start_tenant_cluster
 from tests.support.lab.objects import DEPLOYMENTS, HPAS
+from tests.support.options import parse_options
 
 PERIOD_S: Final = 15
 GAP_MAX_S: Final = PERIOD_S + 5
@@ -38,8 +38,6 @@ GAP_MAX_S: Final = PERIOD_S + 5
 
 ROUND_S: Final = 3 * PERIOD_S
 TENANTS_PER_ROUND: Final = 10
-RANGE_QUERIES_MAX: Final = 200
-"""The range queries per HPA with a predictive floor, which sends about 14 for each distinct query."""
 
 EVENTS_MAX: Final = 60
 """The event writes per HPA in a round. The spam filter allows a burst of 25 for each of the two types."""
@@ -112,7 +110,7 @@ class _IsolationRun:
         self._synced_s: dict[str, float] = {}
         self._hostile: dict[str, str] = {}
         self._has_seen_secret = False
-        self._terms = self._forecasts = 0
+        self._terms = 0
         self._events: Counter[str] = Counter()
         self._results = IsolationResults()
 
@@ -188,9 +186,6 @@ class _IsolationRun:
             self._report(step)
         if not self._loop.slow_steps:
             self._check_healthy_tenants()
-        self._forecasts += sum("hpa-controller.io/predictive" in tenant.annotations for tenant in tenants)
-        if cluster.range_queries > RANGE_QUERIES_MAX * self._forecasts:
-            self._report(f"{self._forecasts} predictive HPAs caused {cluster.range_queries} range queries")
         for name, writes in self._events.items():
             if writes > EVENTS_MAX:
                 self._report(f"the HPA {name} caused {writes} event writes")

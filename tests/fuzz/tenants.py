@@ -49,7 +49,6 @@ class TenantCluster:
 
     Attributes:
         demand: The replica count that the metrics of all ordinary tenants call for.
-        range_queries: The number of range queries so far.
     """
 
     def __init__(self, cluster: Cluster, api: Proxy, prometheus: Proxy, series: SeriesStore) -> None:
@@ -58,7 +57,6 @@ class TenantCluster:
         self.prometheus = prometheus
         self._series = series
         self.demand = 1
-        self.range_queries = 0
         self._tenants: dict[str, Tenant] = {}
         self._namespaces: set[str] = set()
         api.overrides["/apis/metrics.k8s.io/v1beta1/pods"] = self._serve_pod_metrics
@@ -146,12 +144,6 @@ class TenantCluster:
 
     async def _serve_query(self, request: web.BaseRequest) -> web.StreamResponse:
         parameters = parse_qs(request.query_string or (await request.read()).decode())
-        if request.path.endswith("query_range"):
-            self.range_queries += 1
-            start_s, end_s, step_s = (round(float(parameters[name][0])) for name in ("start", "end", "step"))
-            values = [[at_s, str(10 + at_s // 3_600 % 24)] for at_s in range(start_s, end_s, step_s)]
-            data = {"resultType": "matrix", "result": [{"metric": {}, "values": values}]}
-            return await _serve_json({"status": "success", "data": data}, request)
         response = await self._respond_for_tenant(parameters["query"][0])
         return await self.prometheus.forward(request) if response is None else response
 

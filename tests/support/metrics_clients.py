@@ -100,11 +100,12 @@ async def open_annotation_client(
 ) -> AsyncIterator[AnnotationMetricsClient]:
     """Open a client for PromQL annotations."""
     settings = SourceSettings(query_annotations=True, sample_times=sample_times)
-    source = AnnotationMetricsClient(build_runner(ServerSettings(fake.url, timeout_s=60.0), settings), web_pods)
+    runner = build_runner(ServerSettings(fake.url, timeout_s=60.0), settings)
+    source = AnnotationMetricsClient(runner, web_pods)
     try:
         yield source
     finally:
-        await source.close()
+        await runner.server.close()
 
 
 def build_runner(server: ServerSettings, settings: SourceSettings) -> QueryRunner:

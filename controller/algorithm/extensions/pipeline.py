@@ -5,16 +5,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from controller.algorithm.extensions import (
-    delay,
-    fallback,
-    outage,
-    owned_pods,
-    pause,
-    predictive,
-    recent_load,
-    schedule,
-)
+from controller.algorithm.extensions import delay, fallback, outage, owned_pods, pause, schedule
 from controller.algorithm.history import ExtensionState, History
 from controller.algorithm.result import Decision, Effect, Path
 from controller.api.conditions import (
@@ -103,8 +94,6 @@ def _track_state(
         state = replace(state, held=held, synced_ns=now.monotonic_ns)
     if "rollout" in autoscaler.safeguards:
         state = replace(state, rollout=decision.history.extensions.rollout)
-    if extensions.predictive:
-        state = replace(state, recent_load=recent_load.track(autoscaler, observation, decision, now.monotonic_ns))
 
     has_diverged = builtin.history.recommendations != decision.history.recommendations
     if has_diverged and autoscaler != autoscaler.without_extensions():
@@ -121,9 +110,6 @@ def _get_floors(
         yield delay.check_expiry(effect, decision.history, now) or effect
     yield fallback.get_effect(extensions.fallback, decision.history.extensions.failing_since_ns, now)
     yield schedule.get_effect(extensions.schedule, now)
-    recent = decision.history.extensions.recent_load
-    forecast = observation.extensions.forecast
-    yield predictive.get_effect(extensions.predictive, forecast, recent, decision.replicas or 0)
 
 
 def _apply_bounds(autoscaler: Autoscaler, decision: Decision) -> Decision:

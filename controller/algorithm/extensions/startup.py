@@ -1,4 +1,4 @@
-"""Separate start-up usage from load, for the rollout safeguard and the predictive floor.
+"""Separate start-up usage from load, for the rollout safeguard.
 
 While some pods are warm, they show the load. Once a rollout has replaced every warm pod, a starting pod proves only
 the load beyond its spike, which is the usage that it had before it received traffic.
@@ -41,7 +41,7 @@ def is_ready(pod: Pod) -> bool:
     return pod.ready is not None and pod.ready.status == "True"
 
 
-def is_starting(pod: Pod, sample: Sample, settings: Settings, warm_up_ns: int = 0) -> bool:
+def _is_starting(pod: Pod, sample: Sample, settings: Settings, warm_up_ns: int) -> bool:
     """Return whether the sample's window began before the pod was ready and warm.
 
     A pod that lost its readiness is not starting: it may be overloaded, so its usage must count.
@@ -110,7 +110,7 @@ def sample_pods(
             sample,
             sample.value_milli / target_milli,
             get_ready_fraction(pod, sample, resource),
-            is_starting(pod, sample, settings, warm_up_ns),
+            _is_starting(pod, sample, settings, warm_up_ns),
         )
         for pod in pods
         if (sample := samples.get(pod.name)) and (target_milli := targets_milli.get(pod.name, 0)) > 0

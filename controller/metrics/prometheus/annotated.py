@@ -60,10 +60,6 @@ class AnnotationMetricsClient:
         self._runner.logger.report(READ_FAILED, message, cause, namespace=query.namespace)
         return ReadFailure(message)
 
-    async def close(self) -> None:
-        """Close the connections."""
-        await self._runner.server.close()
-
     async def _restrict(self, promql: str, namespace: str) -> Query:
         """Restrict a query to the namespace. New long queries are paced, because parsing blocks the event loop."""
         self._admit(namespace, hash(promql))  # First, so that a rejected query costs nothing.

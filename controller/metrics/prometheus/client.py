@@ -122,14 +122,6 @@ class PrometheusMetricsClient:
             raise _build_result_error(definition.rule, f"NaN or infinity for {resource} {name}", "number")
         return ObjectReading(point.value_milli, times.lookup(point.labels, point.at_ns))
 
-    async def render_rule(self, query: NamedQuery, pod_pattern: str) -> ScopedQuery | None:
-        """Return the query for a metric's history, or None if no rule provides it. Raise PrometheusError on failure."""
-        try:
-            found = await self._find_rule(query)
-            return None if isinstance(found, MetricNotFound) else render_history_query(*found, query, pod_pattern)
-        except (QueryError, ApiError, selectors.SelectorError) as error:
-            raise PrometheusError(str(error), "query") from error
-
     async def close(self) -> None:
         """Stop discovery and close the connections."""
         await self.catalog.close()
@@ -254,25 +246,6 @@ def _classify_failure(error: Exception) -> FailureKind:
         return "not-found"
     is_down = error.cause in ("timeout", "transport", "tls")
     return "unavailable" if is_down or isinstance(error, _LookupError) else ""
-
-
-def render_history_query(
-    definition: MetricDefinition, resource: GroupResource | None, name: str, query: NamedQuery, pod_pattern: str
-) -> ScopedQuery:
-    """Render a rule for the pods that match a pattern, the object `name`, or without `resource` an external metric.
-
-    Raises:
-        PrometheusError, QueryError, SelectorError: The rule or the metric's selector is unusable.
-    """
-    matchers = _build_matchers(definition, query)
-    with attribute_to_rule(definition.rule):
-        labels = () if resource is None else (definition.mapping.label_of(resource),)
-        for label in labels:
-            if isinstance(query, PodsQuery):
-                matchers.add_pattern(label, pod_pattern)
-            else:
-                matchers.add_objects(label, [name])
-        return matchers.render(definition.rule.template, definition.series, labels)
 
 
 def _build_matchers(definition: MetricDefinition, query: NamedQuery) -> Matchers:

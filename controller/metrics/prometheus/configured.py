@@ -76,7 +76,7 @@ class ConfiguredMetricsClient:
         """Return the metric names of all namespaces."""
         return sorted({name for by_name in self._queries.values() for name in by_name})
 
-    def resolve(self, query: NamedQuery) -> tuple[Query, Scope]:
+    def _resolve(self, query: NamedQuery) -> tuple[Query, Scope]:
         """Return the PromQL of a metric that this client provides, with the policy's matchers, and its scope.
 
         Raises:
@@ -92,7 +92,7 @@ class ConfiguredMetricsClient:
         """Read a metric that this client provides. A failure message names the chart value."""
         prefix = f"configured query {format_value_path(query.namespace, self._find_names(query)[0])}"
         try:
-            promql, scope = self.resolve(query)
+            promql, scope = self._resolve(query)
             return await evaluate(self._runner, self._pods, query, promql, scope)
         except PrometheusError as error:
             message = f"{prefix}: {error}"

@@ -56,12 +56,6 @@ class Matchers:
         if scope.label:
             self._add("namespace", scope.label, "=", (scope.namespace,))
 
-    def add_pattern(self, label: str, pattern: str) -> None:
-        """Add the matcher `label=~"pattern"`. Raise QueryError if it could end a string in a template."""
-        if re.search(r"""["'`\\]""", pattern):
-            raise QueryError(f"{pattern!r} is not a valid name pattern")
-        self._add("objects", label, "in", (pattern,))
-
     def add_objects(self, label: str, names: Sequence[str]) -> None:
         """Match any of the object names. Raise QueryError for an invalid name."""
         for name in names:

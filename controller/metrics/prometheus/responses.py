@@ -162,20 +162,6 @@ def decode_vector(status: int, body: bytes, labels: Sequence[str] = (), *, nan_a
         return Vector(tuple(_to_point(item, labels, nan_as_zero=nan_as_zero) for item in raw))
 
 
-def decode_totals(status: int, body: bytes) -> dict[int, float]:
-    """Sum the series of a /api/v1/query_range response by Unix time, in order. Raise PrometheusError on failure.
-
-    Times with a NaN, infinite or negative sum are omitted.
-    """
-    totals: dict[int, float] = {}
-    with _decoding("response"):
-        result = _RESULT.decode(_extract_data(status, body)).result
-        for series in msgspec.json.decode(result, type=list[_MatrixElement]):
-            for at_s, text in series.values:
-                totals[round(at_s)] = totals.get(round(at_s), 0) + float(text)
-    return {at_s: total for at_s, total in sorted(totals.items()) if 0 <= total <= INT64_MAX}
-
-
 def decode_has_series(status: int, body: bytes) -> bool:
     """Return whether a /api/v1/series response lists a series. Raise PrometheusError on failure."""
     with _decoding("series list"):

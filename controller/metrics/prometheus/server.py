@@ -26,7 +26,6 @@ from controller.metrics.prometheus.responses import (
     decode_labels,
     decode_names,
     decode_samples,
-    decode_totals,
     decode_types,
     decode_vector,
     is_error,
@@ -99,13 +98,6 @@ class PrometheusServer:
             status, body = await self._request("query", params, bytes_max, permit, paced=is_annotation)
             decode = partial(decode_vector, status, body, query.labels, nan_as_zero=self._settings.nan_as_zero)
             return await asyncio.to_thread(decode) if len(body) > _DECODED_ON_LOOP_MAX else decode()
-
-    async def query_range(self, query: ScopedQuery, start_s: int, end_s: int, step_s: int) -> dict[int, float]:
-        """Run a range query and return the sum of its series by Unix time. Raise PrometheusError on failure."""
-        params = {"query": query.text, "start": str(start_s), "end": str(end_s), "step": str(step_s)}
-        with enforce_scope(query):
-            status, body = await self._request("query_range", params, QUERY_BYTES_MAX, self._listings.permit(query))
-            return await asyncio.to_thread(decode_totals, status, body)
 
     async def has_series(self, selector: str, start_s: float) -> bool:
         """Return whether a series matched `selector` since `start_s` (Unix time). Raise PrometheusError on failure."""

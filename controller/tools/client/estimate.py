@@ -15,7 +15,6 @@ from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncRecord
 from controller.api import observed
-from controller.api.extensions import NO_EXTENSIONS
 from controller.api.gates import GateError, find_closest_version, parse_gates
 from controller.api.objects import HorizontalPodAutoscaler, WatchedPod
 from controller.api.observed import Observation, ReadFailure, Reading, Scale, ScaleFailure
@@ -250,9 +249,7 @@ def _add_attempt(
 
     is_denied = any(map(_is_denied, observation.readings))
     observation = replace(observation, readings=tuple(readings))
-    # The forecast is in the controller's memory.
-    extensions = replace(local.autoscaler.spec.extensions, predictive=NO_EXTENSIONS.predictive)
-    autoscaler = replace(local.autoscaler, spec=replace(local.autoscaler.spec, extensions=extensions))
+    autoscaler = local.autoscaler
     decision = decide(autoscaler, observation, _NO_HISTORY, now)
     result = conclude(autoscaler, hpa.status, decision, None, now)
     synced = replace(hpa, spec=autoscaler.spec)

@@ -20,17 +20,13 @@ from controller.kube.errors import ConfigurationError
 from controller.kube.list_watch import Collection, list_objects
 from controller.kube.rest.client import RestClient
 from controller.kube.scale import ScaleClient
-from controller.metrics.client import NamedQuery, ObjectQuery, PodsQuery
 from controller.metrics.options import ServerSettings, SourceSettings
 from controller.metrics.prometheus import listing
-from controller.metrics.prometheus.catalog import Catalog, MetricKey
-from controller.metrics.prometheus.client import render_history_query
+from controller.metrics.prometheus.catalog import Catalog
 from controller.metrics.prometheus.configured import ConfiguredQueries, format_value_path
-from controller.metrics.prometheus.mapper import NAMESPACES, PODS, ResourceMapper, ResourceName, ResourceNames
-from controller.metrics.prometheus.matchers import QueryError
+from controller.metrics.prometheus.mapper import ResourceMapper, ResourceName, ResourceNames
 from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.queries import parse_query
-from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.rules import AdapterRules, GroupResource
 from controller.metrics.prometheus.scope import UNRESTRICTED, ScopedQuery
 from controller.metrics.prometheus.server import PrometheusServer
@@ -114,21 +110,6 @@ async def open_catalog(
     finally:
         await catalog.close()
         await server.close()
-
-
-async def render_rule(catalog: Catalog, query: NamedQuery, pod_pattern: str) -> ScopedQuery | None:
-    """Return the query for a metric's history, or None if no rule provides it. Raise PrometheusError on failure."""
-    resource = PODS if isinstance(query, PodsQuery) else None
-    name = ""
-    if isinstance(query, ObjectQuery):
-        wanted = GroupResource(query.described.api_version.rpartition("/")[0], query.described.kind)
-        resource = (await catalog.get_names()).find(wanted) or wanted
-        name = query.namespace if resource == NAMESPACES else query.described.name
-    definition = (await catalog.find(MetricKey(query.namespace, resource, query.metric.name))).definition
-    try:
-        return None if definition is None else render_history_query(definition, resource, name, query, pod_pattern)
-    except (QueryError, selectors.SelectorError) as error:
-        raise PrometheusError(str(error), "query") from error
 
 
 async def list_metrics(

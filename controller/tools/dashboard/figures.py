@@ -86,8 +86,6 @@ def build_timeline_figure(points: Sequence[Point], events: Sequence[TimelineEven
     floors: dict[str, Values] = {}
     if any(point.floor is not None for point in points):
         floors["Replica floor"] = [point.floor for point in points]
-    if any(point.observed_floor is not None for point in points):
-        floors["Predictive floor (not applied)"] = [point.observed_floor for point in points]
     older = [item for item in events if item.kind in ("up", "down") and not (points and item.at_ms >= points[0].at_ms)]
     if older:
         # Only the rescales remain of the syncs before the first point. The last count holds until that point.

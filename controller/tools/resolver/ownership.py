@@ -10,7 +10,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from controller.metrics.prometheus.history import build_pod_name_pattern
 from controller.metrics.prometheus.promql.selectors import Matcher, format_matchers
 from controller.tools.query_shape import MetricSelector
 from controller.tools.resolver.model import (
@@ -26,6 +25,7 @@ from controller.tools.resolver.model import (
     list_varying,
     match_any,
 )
+from controller.tools.resolver.pod_names import build_pod_name_pattern
 from controller.tools.resolver.samples import SCRAPES_PER_WINDOW, drop_ended, measure_interval_s
 
 INFO: Final = "target_info"

@@ -9,12 +9,12 @@ import math
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from controller.metrics.prometheus.history import build_pod_name_pattern
 from controller.metrics.prometheus.promql.literals import quote_string
 from controller.metrics.prometheus.promql.selectors import Matcher, format_label
 from controller.tools.query_shape import SCRAPE_WAIT_MAX_S, MetricSelector
 from controller.tools.resolver.model import Plan, WorkloadFacts, escape, group_by, list_values, match_any, matches
 from controller.tools.resolver.ownership import INFO
+from controller.tools.resolver.pod_names import build_pod_name_pattern
 from controller.tools.resolver.samples import SCRAPES_PER_WINDOW, measure_jitter_s
 
 CACHE_LIFETIME_S: Final = 5

@@ -12,7 +12,6 @@ from contextlib import AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass
 
 from controller.api.sharding import find_shard
-from controller.manager.options import parse_options
 from controller.telemetry.monitor import LAG_BUCKETS
 from controller.workqueue.rate_limiter import SLEW
 from tests.benchmarks.cluster import audit
@@ -29,6 +28,7 @@ from tests.support.cluster.controller_process import Metrics
 from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE, MetricsApi
 from tests.support.cluster.roles import install_controller_rbac
 from tests.support.cluster.waiting import wait_until
+from tests.support.options import parse_options
 
 _PROBES = 100
 _RESETS_AT_ONCE = 20

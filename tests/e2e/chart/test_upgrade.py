@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from controller.manager.options import parse_options
 from tests.e2e.chart.releases import Helm, HelmError, controller_flags
 from tests.support.chart import CHART
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.install_helm import VERSIONS
+from tests.support.options import parse_options
 
 OLD_CHART = Path(__file__).with_name("hpa-controller-0.4.0.tgz")
 """The output of `helm package charts/hpa-controller` at commit 81c83e10, which a shallow clone does not have."""

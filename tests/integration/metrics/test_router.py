@@ -9,7 +9,6 @@ import structlog
 from controller.api.observed import ExternalReading, ReadFailure
 from controller.kube.discovery import Discovery
 from controller.manager import options as settings
-from controller.manager.options import parse_options
 from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult, MetricsClient
 from controller.metrics.custom import CustomMetricsClient
 from controller.metrics.external import ExternalMetricsClient
@@ -17,6 +16,7 @@ from controller.metrics.router import MetricsRouter, SampleAgeFilter
 from controller.metrics.throttled_log import ThrottledLogger
 from tests.support.kube_clients import connected_to
 from tests.support.metrics_clients import FakeAgeMonitor, deployment_query, external_query, pods_query
+from tests.support.options import parse_options
 from tests.support.raw_server import Received, http_response, serving
 
 

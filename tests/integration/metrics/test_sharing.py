@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from controller.api.observed import ObjectReading, Pod, PodRequests, PodsReading, Reading, ResourceReading
 from controller.api.selectors import LabelSelector, Selector, parse
 from controller.api.spec import MetricIdentifier
-from controller.manager.options import parse_options
 from controller.metrics.cache import MAX_AGE_S
 from controller.metrics.client import MetricQuery, PodsQuery, ResourceQuery
 from controller.metrics.prometheus.sharing import PAUSE_PERIODS
@@ -23,6 +22,7 @@ from tests.support.fake_prometheus import FakePrometheus, fake_prometheus, sampl
 from tests.support.kube_clients import connected_to
 from tests.support.lab.clock import run_in_virtual_time
 from tests.support.metrics_clients import build_dependencies, deployment_query, serve_discovery
+from tests.support.options import parse_options
 from tests.support.raw_server import http_response, serving
 
 PERIOD_S = 15

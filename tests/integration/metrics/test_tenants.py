@@ -133,16 +133,16 @@ async def test_requests_stay_in_the_namespace(source: str, tmp_path: Path, gener
         ('a{namespace="shop-db"}', 'a{namespace="<<.LabelValuesByName.namespace>>-db"}', True),
     ],
 )
-async def test_server_checks_instant_and_range_queries(*, text: str, template: str | None, is_sent: bool) -> None:
+async def test_server_checks_scope(*, text: str, template: str | None, is_sent: bool) -> None:
     scope = Scope("shop")
     if template:
         scope = Matchers(Scope("shop", rule_line=1)).render(Template(template, QUERY_FIELDS), "a", ()).scope
     query = ScopedQuery(text, scope)
     async with fake_prometheus() as fake:
         server = PrometheusServer(ServerSettings(fake.url, timeout_s=600))
-        results = await asyncio.gather(server.query(query), server.query_range(query, 0, 1, 1), return_exceptions=True)
+        results = await asyncio.gather(server.query(query), return_exceptions=True)
         await server.close()
-    assert fake.queries == [text] * (2 if is_sent else 0)
+    assert fake.queries == ([text] if is_sent else [])
     assert all(isinstance(result, PrometheusError) is not is_sent for result in results)
 
 

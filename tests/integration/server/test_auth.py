@@ -18,11 +18,12 @@ from aiohttp.test_utils import TestServer
 
 from controller.kube.errors import ApiError, AuthError, TransportError
 from controller.kube.reviews import CACHE_SIZE, CACHE_TTL_S, DelegatingAuthorizer, UserInfo
-from controller.manager.options import OptionsError, parse_options
+from controller.manager.options import OptionsError
 from controller.server.auth import RELOAD_INTERVAL_S, CertificateWatcher, require_authorization
 from controller.server.listener import BindError, HttpListener
 from tests.support.certificates import make_certificate
 from tests.support.kube_clients import FakeLeadership, connected_to
+from tests.support.options import parse_options
 
 USERS = {"prometheus-token": "prometheus", "stranger-token": "stranger"}
 LOST = {"lost"}

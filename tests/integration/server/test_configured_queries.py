@@ -5,14 +5,11 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
-from controller.api.annotations import Queries
 from controller.api.observed import ExternalReading, ReadFailure
 from controller.api.selectors import LabelSelector
 from controller.api.spec import MetricIdentifier
 from controller.kube.errors import ConfigurationError
-from controller.manager.options import parse_options
 from controller.metrics.client import ExternalQuery
 from controller.metrics.options import QueryPolicy, ServerSettings, SourceSettings
 from controller.metrics.prometheus.configured import read_configured_queries
@@ -22,11 +19,11 @@ from controller.tools.formatting import describe_source
 from controller.tools.introspection.routes.sources import build_sources
 from tests.integration.server.test_metrics_api import CUSTOM, EXTERNAL, Environment, run_controller
 from tests.integration.server.test_served_annotations import build_metric, replace_hpas
-from tests.support import builders as b
 from tests.support.cluster.waiting import wait_until
 from tests.support.fake_prometheus import FakePrometheus, fake_prometheus, sample
 from tests.support.kube_clients import connected_to
 from tests.support.metrics_clients import build_dependencies, serve_discovery
+from tests.support.options import parse_options
 from tests.support.raw_server import http_response, serving
 
 QUERIES = {
@@ -95,13 +92,6 @@ async def test_sync_reads_the_query_and_traces_its_chart_value(router: MetricsRo
     selector = LabelSelector((("queue", "secret"),), ())
     assert isinstance(await router.read(ExternalQuery("default", MetricIdentifier("Backlog", selector))), ReadFailure)
     assert isinstance(await router.read(ExternalQuery("shop", MetricIdentifier("Backlog"))), ReadFailure)
-
-
-async def test_history_uses_the_query(router: MetricsRouter) -> None:
-    metric = replace(b.external_metric(average_milli=1), metric=MetricIdentifier("Backlog"))
-    assert router.history is not None
-    query = await router.history.build_query(b.hpa(metric), metric, Queries({"Backlog": "annotated"}), 180)
-    assert query.text == BACKLOG
 
 
 async def test_errors_omit_the_labels_of_series(router: MetricsRouter, fake: FakePrometheus) -> None:

@@ -11,11 +11,11 @@ import msgspec
 import pytest
 
 from controller.algorithm.record import SyncRecord
-from controller.manager import options as run_options
 from controller.manager.manager import Manager
 from controller.manager.options import Options
 from controller.manager.wiring import build_manager
 from controller.tools.addon import Introspection
+from tests.support import options as run_options
 from tests.support.control_loop.fakes import LoopClock
 from tests.support.control_loop.tasks import now_s, running
 from tests.support.kube_clients import StubRequest, StubResponse, build_config, stub_http

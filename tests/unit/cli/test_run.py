@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from controller.manager.options import parse_options
 from tests.support.cli import run_cli
+from tests.support.options import parse_options
 
 
 def test_defaults() -> None:

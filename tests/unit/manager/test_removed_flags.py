@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from controller.manager.options import REMOVED_FLAGS, parse_options
+from controller.manager.options import REMOVED_FLAGS
+from tests.support.options import parse_options
 
 TEMPLATE = Path(__file__).parents[3] / "charts/hpa-controller/templates/_removed.tpl"
 

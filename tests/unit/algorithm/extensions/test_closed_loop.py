@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from controller.algorithm.decision import decide
 from controller.algorithm.extensions.delay import DELAY_MAX_NS
-from controller.algorithm.extensions.recent_load import WINDOW_NS
 from controller.algorithm.history import History
 from controller.api.extensions import SAFEGUARDS
 from controller.util.timestamps import NANOSECONDS, format_rfc3339
@@ -99,34 +98,6 @@ def test_overload_without_warm_pod_waits_at_most_one_warm_up_and_two_minutes(
         elif is_overloaded and sync.replicas <= current < (sync.decision.builtin_desired or 0):
             waited_s += SYNC_S
         assert waited_s <= workload.warm_up_s + 120, sync.at_s
-
-
-@settings(max_examples=4 * EXAMPLES)
-@given(workloads(), st.sampled_from([0, 0.3, 0.6]), st.none() | st.integers(1, 24), st.sampled_from(["none", "all"]))
-@example(Workload(loads=(8, 1.5, 8, 0.2)), 0.6, None, "none")
-@example(Workload(loads=(2, 2)), 0.6, 24, "none")
-def test_predictive_floors_end_30_minutes_after_the_load(
-    workload: Workload, idle: float, daily_floor: int | None, safeguards: str
-) -> None:
-    workload = dataclasses.replace(cover_spike(workload), idle=idle, daily_floor=daily_floor)
-    hpa = workload.build_hpa({"safeguards": safeguards, "predictive": "enforce"})
-    # Spare pods add their idle usage to the total, but the load does not need them.
-    needed = math.ceil(workload.loads[-1] / (1 - (0 if workload.metric.startswith("external") else idle)) + 0.01)
-    for sync in workload.run(hpa, DURATION_S):
-        if sync.at_s >= STEADY_S + SYNC_S + WINDOW_NS // NANOSECONDS:
-            assert get_predictive_floor(sync) <= needed, sync.at_s
-
-
-@settings(max_examples=4 * EXAMPLES)
-@given(workloads().map(lambda workload: dataclasses.replace(workload, loads=workload.loads[-1:] * 2)))
-@example(Workload(metric="memory", loads=(1.5, 1.5), spike=0.6, spike_s=60, churn_every_s=90, window_s=0))
-def test_rollouts_and_outages_do_not_feed_the_floor(workload: Workload) -> None:
-    syncs = workload.run(workload.build_hpa({"predictive": "enforce"}), DURATION_S // 2)
-    assert max(map(get_predictive_floor, syncs)) <= math.ceil(workload.loads[-1] + 0.02)
-
-
-def get_predictive_floor(sync: Sync) -> int:
-    return max((effect.floor or 0 for effect in sync.decision.effects if effect.name == "predictive"), default=0)
 
 
 def is_harmed(workload: Workload, sync: Sync) -> bool:

@@ -7,12 +7,11 @@ from itertools import count
 from statistics import fmean
 
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, Written
-from controller.api.observed import ExtensionInputs, Forecast, Observation, ReadFailure, Reading
+from controller.api.observed import Observation, ReadFailure, Reading
 from controller.api.spec import Autoscaler
 from controller.api.status import Status
 from controller.util.timestamps import Now
@@ -44,8 +43,6 @@ class Workload:
         rollout_every_s, churn_every_s, outage_every_s: The period of each disturbance, or 0 for none.
         unsampled: The number of pods without a sample.
         window_s: The scale-down stabilization window.
-        idle: The usage ratio of a pod without load.
-        daily_floor: The forecast from Prometheus until `STEADY_S`, or None if there is no Prometheus.
         limit: The highest usage ratio of a pod, as with a CPU limit.
     """
 
@@ -63,8 +60,6 @@ class Workload:
     window_s: int = 300
     has_behavior: bool = False
     limit: float = math.inf
-    idle: float = 0
-    daily_floor: int | None = None
 
     def build_hpa(self, annotations: Mapping[str, str]) -> Autoscaler:
         settings = b.settings(cpu_initialization_period_s=30, downscale_stabilization_s=self.window_s)
@@ -85,9 +80,6 @@ class Workload:
             observed = tuple(pod.observe(at_s) for pod in pods)
             observation = b.observation(scale, self._scrape(pods, at_s), pods=observed, status=status)
             now = b.now(at_s)
-            if self.daily_floor is not None:
-                forecast = Forecast(self.daily_floor if at_s < STEADY_S else 1, "")
-                observation = replace(observation, extensions=ExtensionInputs(forecast=forecast))
             decision = decide(hpa, observation, history, now)
             result = conclude(hpa, status, decision, Written() if decision.rescales else None, now)
             replicas = result.scaled_to or replicas
@@ -107,7 +99,7 @@ class Workload:
             serving = [pod.name for pod in pods if pod.ready_s <= sampled_s < pod.deleted_s]
             for pod in pods[self.unsampled :]:
                 if pod.started_s <= sampled_s:
-                    spike = self.idle + (self.spike if sampled_s < pod.ready_s + self.spike_s else 0)
+                    spike = self.spike if sampled_s < pod.ready_s + self.spike_s else 0
                     used.setdefault(pod.name, []).append(spike + (load / len(serving) if pod.name in serving else 0))
         milli = {name: round(min(fmean(ratios), self.limit) * TARGET_MILLI) for name, ratios in used.items()}
         match self.metric:

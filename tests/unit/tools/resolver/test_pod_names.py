@@ -1,13 +1,11 @@
-"""Selecting and decoding a workload's history."""
+"""Matching a workload's pods by name."""
 
-import json
 import re
 
 import pytest
 
 from controller.api.spec import Reference
-from controller.metrics.prometheus.history import build_pod_name_pattern
-from controller.metrics.prometheus.responses import decode_totals
+from controller.tools.resolver.pod_names import build_pod_name_pattern
 
 
 @pytest.mark.parametrize(
@@ -34,9 +32,3 @@ def test_pattern_excludes_similarly_named_workloads(kind: str, name: str, own: s
 def test_pattern_matches_truncated_names(kind: str, template_hash: str) -> None:
     for name in ("w" * length for length in range(44, 64)):
         assert re.fullmatch(build_pod_name_pattern(Reference(kind, name)), f"{name}-{template_hash}-"[:58] + "x7k2p")
-
-
-def test_series_are_summed_and_nan_is_a_gap() -> None:
-    result = [{"values": [[60, "1"], [120, "NaN"]]}, {"values": [[0, "4"], [60, "2"], [120, "2"]]}]
-    body = json.dumps({"status": "success", "data": {"resultType": "matrix", "result": result}})
-    assert list(decode_totals(200, body.encode()).items()) == [(0, 4), (60, 3)]

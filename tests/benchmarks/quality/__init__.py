@@ -1,1 +1,0 @@
-"""Scaling quality on recorded traces."""
