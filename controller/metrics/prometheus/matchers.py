@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from controller.api.selectors import Selector
 from controller.metrics.prometheus.mapper import MappingError
 from controller.metrics.prometheus.promql.literals import PromqlError, quote_string
+from controller.metrics.prometheus.promql.patterns import join_names
 from controller.metrics.prometheus.promql.selectors import Matcher, format_label, format_matchers
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.rules import DiscoveryRule, UsageRule, name_rule
@@ -99,7 +100,7 @@ class Matchers:
         return ignored
 
     def _add(self, role: str, label: str, operator: str, values: Sequence[str]) -> None:
-        joined = "|".join(values)
+        joined = join_names(values) if operator in ("in", "notin") else "".join(values)
         text = f"{format_label(label)}{_OPERATORS[operator]}{quote_string(joined)}"
         self._texts.append(text)
         self._by_role[role].append((text, joined))

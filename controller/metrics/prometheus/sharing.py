@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from controller.metrics.cache import MAX_AGE_S, SingleFlightCache, cache_ttl_s
 from controller.metrics.prometheus.promql.independence import format_any_object, is_independent
+from controller.metrics.prometheus.promql.patterns import join_names
 from controller.metrics.prometheus.promql.selectors import format_label
 from controller.metrics.prometheus.responses import SERIES_MAX, Vector
 from controller.metrics.prometheus.scope import ScopedQuery
@@ -60,7 +61,7 @@ def widen_query(query: ScopedQuery, names: Sequence[str]) -> ScopedQuery | None:
     any_object = format_any_object(query.labels[0])
     if any_object in text:
         return None  # The proof could not tell this matcher from the replaced ones.
-    text = text.replace(f'{label}=~"{"|".join(names)}"', any_object)
+    text = text.replace(f'{label}=~"{join_names(names)}"', any_object)
     if len(names) == 1:
         text = text.replace(f'{label}="{names[0]}"', any_object)
     return None if text == query.text else replace(query, text=text)

@@ -151,9 +151,9 @@ async def test_samples_carry_scrape_time() -> None:
         ("a or b", {"b": 50.0}, 50.0),
         ("a or rate(b[5m])", {"a": 5.0}, None),
         ("a or vector(0)", {}, None),
-        ("max_over_time(a[5m:]) + b", {"a": 5.0, "b": 7.0}, 7.0),
-        ("max_over_time(a[1h:]) + b", {"b": 7.0}, None),
-        ("max_over_time(a[5m:] offset 5m) + b", {"a": 5.0, "b": 7.0}, None),
+        ("max_over_time(a[5m:1m]) + b", {"a": 5.0, "b": 7.0}, 7.0),
+        ("max_over_time(a[1h:5m]) + b", {"b": 7.0}, None),
+        ("max_over_time(a[5m:1m] offset 5m) + b", {"a": 5.0, "b": 7.0}, None),
     ],
 )
 async def test_age_with_several_selectors(promql: str, times: dict[str, float], expected: float | None) -> None:

@@ -55,7 +55,7 @@ identifiers = st.builds(
     st.just("rps") | names,
     st.none() | st.builds(LabelSelector, st.just(()), st.tuples(requirements)),
 )
-promql = st.none() | st.sampled_from(['rps{namespace="victim"}', 'a or {namespace=~".+"}', "max_over_time(a[1m:])"])
+promql = st.none() | st.sampled_from(['rps{namespace="victim"}', 'a or {namespace=~".+"}', "max_over_time(a[1m:15s])"])
 queries = st.one_of(
     st.builds(ObjectQuery, st.just("default"), identifiers, references, promql),
     st.builds(PodsQuery, st.just("default"), identifiers, st.just(parse("app=web")), promql, st.booleans()),

@@ -1,40 +1,77 @@
-"""Bound the cost of compiling a regular expression. Neither Prometheus's timeout nor its sample limit covers it.
+r"""The grammar of the regular expressions that tenants may send to Prometheus.
 
-The estimate does not parse the expression, so it cannot misread one. Every doubtful construct makes it larger.
-RE2's program size is no substitute: RE2 simplifies expressions such as `(?:a*a*a*){1000}`, which Go expands.
+    pattern = list | ["^"] open list ")" ["$"]
+    list    = branch {"|" branch}
+    branch  = ["^"] {item} ["$"]
+    item    = (literal | "." | class) ["*" | "+" | "?"] | class count | open {literal} {"|" {literal}} ")" ["?"]
+    open    = "(" | "(?:"
+    literal = a character other than \.+*?()|[]{}^$, or a backslash and ASCII punctuation
+    class   = \d | \w | "[" ASCII letters, digits, ranges of them, and _./:- "]"
+    count   = {n} | {n,m}, up to 16
+
+The size of a pattern is no measure of its cost. Prometheus replaces wildcards in nested groups with substring searches
+that backtrack, and its timeout does not interrupt them. A group inside a branch therefore holds only literals.
 """
 
 import re
+from collections.abc import Sequence
 from typing import Final
 
-from controller.metrics.prometheus.promql.literals import PromqlError
+from controller.metrics.prometheus.promql.literals import PromqlError, quote_string
 
-_REPEAT: Final = re.compile(r"\{([0-9]+)(?:,([0-9]*))?\}")
-_GROUP_ENDS: Final = (")", "\\E", "\\Q")
-"""A repeat after other text applies to one character or class. An empty `\\Q\\E` can stand between it and a group."""
+PATTERN_BYTES_MAX: Final = 256
+OPERATORS_MAX: Final = 8
+"""The unescaped characters `* + ? { (` of one pattern together."""
 
-_UNICODE_CLASS: Final = re.compile(r"\\[pP]")
-_IGNORES_CASE: Final = re.compile(r"\(\?[msU-]*i")
+_ESCAPED: Final = r"\\[!-/:-@\[-`{-~]"
+_LITERAL: Final = rf"(?:[^\\.+*?()|\[\]{{}}^$]|{_ESCAPED})"
+_CLASS: Final = r"(?:\\[dw]|\[[A-Za-z0-9_./:-]+\])"
+_NUMBER: Final = r"(?:1[0-6]|[0-9])"
+_OPEN: Final = r"\((?:\?:)?"
+_COUNTED: Final = rf"{_CLASS}\{{{_NUMBER}(?:,{_NUMBER})?\}}"
+_REPEATED: Final = rf"(?:{_LITERAL}|\.|{_CLASS})[*+?]?"
+_CHOICE: Final = rf"{_OPEN}(?:{_LITERAL}|\|)*\)\??"
+_BRANCH: Final = rf"\^?(?:{_COUNTED}|{_REPEATED}|{_CHOICE})*\$?"
+_LIST: Final = rf"{_BRANCH}(?:\|{_BRANCH})*"
+_PATTERN: Final = re.compile(rf"{_LIST}|\^?{_OPEN}{_LIST}\)\$?")
+
+_QUOTED_CHARACTERS_MAX: Final = 40
 
 
-def estimate_compiled_size(pattern: str) -> int:
-    """Return the length that a pattern has at most when its repeat counts are written out.
+def check_pattern(pattern: str) -> None:
+    """Raise PromqlError, naming the rule, unless the grammar produces the pattern within its limits."""
+    shown = pattern if len(pattern) <= _QUOTED_CHARACTERS_MAX else f"{pattern[:_QUOTED_CHARACTERS_MAX]}…"
+    subject = f"the pattern {quote_string(shown)}"
 
-    Raises:
-        PromqlError: The pattern has a construct that is expensive whatever its length.
+    size_bytes = len(pattern.encode())
+    if size_bytes > PATTERN_BYTES_MAX:
+        raise PromqlError(f"{subject} has {size_bytes} bytes, the limit is {PATTERN_BYTES_MAX}")
+    if not _PATTERN.fullmatch(pattern):
+        raise PromqlError(
+            f"{subject} is not allowed: a group may hold only literals and must not repeat; flags, negated classes, "
+            "lazy repeats and classes other than \\d, \\w and [a-z0-9_./:-] are not supported; "
+            "only a class may have a count, up to 16"
+        )
+    unescaped = re.sub(_ESCAPED, "", pattern)
+    operator_count = sum(map(unescaped.count, "*+?{("))
+    if operator_count > OPERATORS_MAX:
+        raise PromqlError(f"{subject} has {operator_count} of the characters *+?{{(, the limit is {OPERATORS_MAX}")
+
+
+def is_allowed_pattern(pattern: str) -> bool:
+    """Return whether `check_pattern` accepts a pattern."""
+    try:
+        check_pattern(pattern)
+    except PromqlError:
+        return False
+    return True
+
+
+def join_names(names: Sequence[str]) -> str:
+    """Return the pattern for a list of Kubernetes names or label values, whose only special character is the dot.
+
+    As in prometheus-adapter, a dot matches any character. A list that is too long for the grammar must consist of
+    literals, so there a dot matches only itself. `[.]` needs no backslash, which a rule's template would not quote.
     """
-    if _UNICODE_CLASS.search(pattern):
-        raise PromqlError("Unicode classes such as \\pL are not allowed in a pattern; use a class such as [a-zA-Z]")
-    # Go folds the case of a range one code point at a time.
-    if _IGNORES_CASE.search(pattern) and (not pattern.isascii() or "\\x{" in pattern):
-        raise PromqlError("a pattern that ignores case must have only ASCII characters")
-
-    size = len(pattern)
-    group_repeats = 1
-    for repeat in _REPEAT.finditer(pattern):
-        count = max(1, int(repeat[1]), int(repeat[2] or 0))
-        if pattern.endswith(_GROUP_ENDS, 0, repeat.start()):
-            group_repeats *= count
-        else:
-            size += count
-    return size * group_repeats
+    pattern = "|".join(names)
+    return pattern if len(pattern) <= PATTERN_BYTES_MAX else pattern.replace(".", "[.]")

@@ -19,7 +19,7 @@ FORCED = 'namespace="shop"'
 @given(queries(), st.from_regex(r"[a-z0-9]([-a-z0-9]{0,20}[a-z0-9])?", fullmatch=True))
 def test_every_selector_is_restricted_to_namespace(query: str, namespace: str) -> None:
     text = parse_query(query, (("namespace", namespace),)).text
-    with suppress(PromqlError):  # The bounds only reject queries.
+    with suppress(PromqlError):  # The language only rejects queries.
         assert restrict_to_namespace(query, namespace).text == text
     assert len(find_selectors(text)) == len(find_selectors(query))
     assert is_confined(text, namespace)
@@ -171,8 +171,8 @@ def test_rejected_query_has_reason(query: str, part: str) -> None:
         ('a{"x\\"} or b{y"="z"}', 'a{"x\\"} or b{y"="z",namespace="shop"}'),
         ('sum by ("c.d", "e") (a)', 'sum by ("c.d", e) (a{namespace="shop"})'),
         (
-            'a * on ("c.d") group_left ("e)") b',
-            '(a{namespace="shop"} * on ("c.d") group_left ("e)") b{namespace="shop"})',
+            'a * on ("c.d") group_left ("e)") max(b)',
+            '(a{namespace="shop"} * on ("c.d") group_left ("e)") max(b{namespace="shop"}))',
         ),
     ],
 )
