@@ -192,6 +192,10 @@ bench-cluster: $(VENV)/.development go-tools ## Benchmark against the built-in c
 bench-dashboard: $(VENV)/.development ## Measure the dashboard's CPU time with 10,000 HPAs
 	$(BIN)/python -m tests.benchmarks.micro.dashboard
 
+.PHONY: bench-queries
+bench-queries: $(VENV)/.development ## Find the costliest annotated queries on Prometheus 3 (after `make e2e`)
+	$(BIN)/python -m tests.benchmarks.query_language
+
 .PHONY: bench-history
 bench-history: $(VENV)/.development ## Measure how many rescales of 3,000 HPAs the sync log keeps
 	$(BIN)/python -m tests.benchmarks.micro.history

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Hashable
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import Final
 from weakref import WeakValueDictionary
@@ -10,6 +10,7 @@ from weakref import WeakValueDictionary
 from cachetools import LRUCache
 
 from controller.kube.errors import TransportError
+from controller.util.budget import TimeBudget
 from controller.util.fairness import CONTROLLER, RELEASE_WORKER, REQUESTER, FairSemaphore
 
 TIMEOUT_S: Final = 30.0
@@ -24,16 +25,54 @@ RETRY_TIMEOUT_MIN_S: Final = 0.25
 RETRY_WAIT_MAX_S: Final = 60.0
 """The longest wait for a retry. Afterwards, the HPA can still scale up on its other metrics."""
 
+NAMESPACE_PERMITS: Final = 2
+FAST_S: Final = 0.5
+"""A query that takes at most this long is not charged to its namespace."""
+
+SLOW_S_PER_S: Final = 0.5
+"""The seconds of slow queries that a namespace earns per second."""
+
+ABANDONED_S: Final = 15.0
+"""The time for which a query without a response keeps its namespace's permit. The source may still be running it."""
+
 
 class BulkheadError(TransportError):
-    """A request timed out, or was not sent because other requests are timing out."""
+    """A request timed out, or was not sent because other requests are slow or timing out."""
 
 
 @dataclass
 class RequestOutcome:
-    """The outcome of a request. Set `has_failed` for a failure that is not raised as an exception."""
+    """The outcome of a request, which the caller fills in.
+
+    Attributes:
+        has_failed: Whether the request failed without an exception.
+        responded_s: The loop time at which the source had finished its work, or None. Only `tenant_permit` needs it.
+    """
 
     has_failed: bool = False
+    responded_s: float | None = None
+
+
+class _NamespacePools:
+    """The permits of one namespace. New and slow queries also need the one `slow` permit, so fast ones can pass."""
+
+    def __init__(self) -> None:
+        self.all = FairSemaphore(NAMESPACE_PERMITS, keeps_reserve=False)
+        self.slow = FairSemaphore(1, keeps_reserve=False)
+        self.abandoned_count = 0
+
+    def keep_for_abandoned(self, permits: ExitStack) -> None:
+        """Release `permits` only after `ABANDONED_S`, and reject the queries that would wait for that."""
+
+        def release() -> None:
+            self.abandoned_count -= 1
+            permits.close()
+
+        self.abandoned_count += 1
+        asyncio.get_running_loop().call_later(ABANDONED_S, release)
+        self.slow.reject_waiters()
+        if self.abandoned_count == NAMESPACE_PERMITS:
+            self.all.reject_waiters()
 
 
 class _Pool(FairSemaphore):
@@ -51,6 +90,8 @@ class Bulkhead:
     A query that times out or fails slowly is quarantined until it succeeds or fails quickly. Quarantined queries share
     half of the permits. The more of them wait, the shorter their timeout is, so that each is retried about once per
     `ROTATION_S`, however many others hang.
+
+    A query that a tenant wrote must also fit into the budget of its namespace. See `tenant_permit`.
     """
 
     def __init__(
@@ -73,6 +114,8 @@ class Bulkhead:
         self._last_full_retry = (CONTROLLER, 0.0)  # The HPA that had it, and the loop time of its next turn.
         self._earned_full_retries = 0
         self._quarantined: LRUCache[int, bool] = LRUCache(QUARANTINED_MAX)
+        self._namespaces: WeakValueDictionary[str, _NamespacePools] = WeakValueDictionary()
+        self._budget = TimeBudget(SLOW_S_PER_S, _get_time_s)
 
     @asynccontextmanager
     async def permit(self, key: Hashable, group: Hashable = None) -> AsyncIterator[RequestOutcome]:
@@ -97,7 +140,7 @@ class Bulkhead:
                 if not await pool.acquire():
                     raise BulkheadError(f"request not sent: other requests to {self._source} are timing out")
                 stack.callback(pool.release)
-            start_s = asyncio.get_running_loop().time()
+            start_s = _get_time_s()
             outcome = RequestOutcome()
             try:
                 async with asyncio.timeout(short_timeout_s or (self._timeout_s if self._enforce_timeout else None)):
@@ -110,6 +153,61 @@ class Bulkhead:
                     raise BulkheadError(f"no response within {self._timeout_s:g} s") from None
                 raise
             self._record(digest, pools, start_s, has_failed=outcome.has_failed)
+
+    @asynccontextmanager
+    async def tenant_permit(self, key: Hashable, namespace: str) -> AsyncIterator[RequestOutcome]:
+        """Hold a `permit` and one of the namespace's `NAMESPACE_PERMITS`, and charge a slow query to the namespace.
+
+        Raises:
+            BulkheadError: The request timed out or was not sent, for example because the budget is spent.
+        """
+        pools = self._namespaces.setdefault(namespace, _NamespacePools())
+        with ExitStack() as permits:
+            if not await self._enter_namespace(key, namespace, pools, permits):
+                self._budget.keep_turn(namespace, key)
+                raise BulkheadError(
+                    f"request not sent: namespace {namespace} has spent its query budget on queries that timed out or "
+                    f"took over {FAST_S:g} s; make them cheaper, or check whether the server is overloaded"
+                )
+            async with self.permit((key, namespace)) as outcome:
+                start_s = _get_time_s()
+                is_cancelled = False
+                try:
+                    yield outcome
+                except asyncio.CancelledError:  # This is also how the timeout arrives.
+                    is_cancelled = True
+                    raise
+                finally:
+                    has_response = outcome.responded_s is not None
+                    duration_s = (outcome.responded_s or _get_time_s()) - start_s
+                    is_abandoned = not has_response and (is_cancelled or duration_s > FAST_S)
+                    if is_abandoned:
+                        pools.keep_for_abandoned(permits.pop_all())
+                    if is_abandoned or duration_s > FAST_S:
+                        self._charge(key, namespace, pools, duration_s)
+                    elif has_response and not outcome.has_failed:
+                        self._budget.record_fast(namespace, key)
+
+    async def _enter_namespace(self, key: Hashable, namespace: str, pools: _NamespacePools, permits: ExitStack) -> bool:
+        """Acquire the namespace's permits on `permits`. Return False if the query is rejected."""
+        was_fast = self._budget.was_fast(namespace, key)
+        usable_count = NAMESPACE_PERMITS if was_fast else 1
+        if pools.abandoned_count >= usable_count or not self._budget.admit(namespace, key):
+            return False
+        for pool in (pools.all,) if was_fast else (pools.slow, pools.all):
+            if not await pool.acquire():
+                return False
+            permits.callback(pool.release)
+        return True
+
+    def _charge(self, key: Hashable, namespace: str, pools: _NamespacePools, duration_s: float) -> None:
+        has_become_slow = self._budget.was_fast(namespace, key)
+        if self._budget.charge(namespace, key, duration_s) > 0:
+            return
+        pools.slow.reject_waiters()
+        if has_become_slow:
+            # The waiting queries may all be slow now. Their HPAs must still be able to scale up on other metrics.
+            pools.all.reject_waiters()
 
     async def _wait_for_retry(self, stack: AsyncExitStack) -> float | None:
         """Acquire a retry permit on `stack`. Return the shortened timeout, or None for the regular timeout."""
@@ -130,7 +228,7 @@ class Bulkhead:
             return None
         # An HPA may have only one permit. If it kept getting the regular timeout, its other queries would starve.
         requester = REQUESTER.get()
-        now_s = asyncio.get_running_loop().time()
+        now_s = _get_time_s()
         has_had_turn = requester.name and requester == self._last_full_retry[0] and now_s < self._last_full_retry[1]
         if not self._full_retry.locked() and not has_had_turn:
             self._last_full_retry = (requester, now_s + self._timeout_s + ROTATION_S)
@@ -139,7 +237,7 @@ class Bulkhead:
         return timeout_s
 
     def _record(self, digest: int, pools: list[_Pool], start_s: float, *, has_failed: bool) -> None:
-        now_s = asyncio.get_running_loop().time()
+        now_s = _get_time_s()
         is_timeout = has_failed and now_s - start_s >= self._timeout_s / 2
         was_quarantined = self._quarantined.pop(digest, False)
         if is_timeout or (has_failed and now_s - start_s >= SLOW_FAILURE_S):
@@ -151,6 +249,10 @@ class Bulkhead:
                 pool.last_response_s = now_s
             elif pool.last_response_s <= start_s and not was_quarantined:
                 pool.reject_waiters()
+
+
+def _get_time_s() -> float:
+    return asyncio.get_running_loop().time()
 
 
 def build_api_bulkhead(permits: int) -> Bulkhead:

@@ -34,11 +34,17 @@ RELEASE_WORKER: Final[ContextVar[Callable[[], None]]] = ContextVar("release_work
 """Call this before a long wait. If the current task is a worker, a new worker takes its place."""
 
 _BACKLOGGED: Final[set[object]] = set()
+_WAITING: Final[dict[object, Requester]] = {}
 
 
 def is_backlogged(task: asyncio.Task[T]) -> bool:
     """Return whether a task waits for a permit behind other requests of its own HPA. Other HPAs should not await it."""
     return task in _BACKLOGGED
+
+
+def is_in_other_queue(task: asyncio.Task[T]) -> bool:
+    """Return whether a task waits for a permit in another namespace's queue than that of the current requester."""
+    return task in _WAITING and _WAITING[task].namespace != REQUESTER.get().namespace
 
 
 class FairSemaphore:
@@ -54,7 +60,9 @@ class FairSemaphore:
     Each permit is charged to `REQUESTER`, which must not change while the task holds the permit.
     """
 
-    def __init__(self, permits: int) -> None:
+    def __init__(self, permits: int, *, keeps_reserve: bool = True) -> None:
+        """Create a semaphore. Without `keeps_reserve`, only the first rule applies."""
+        self._keeps_reserve = keeps_reserve
         self._permits = self._free = permits
         self._held_by_namespace: Counter[str] = Counter()
         self._held: Counter[Requester] = Counter()
@@ -78,7 +86,9 @@ class FairSemaphore:
             return True
         granted: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         queue = self._waiters.setdefault(requester.namespace, {}).setdefault(requester, deque())
-        if requester.name and (queue or self._held[requester]):
+        _WAITING[asyncio.current_task()] = requester
+        is_behind_own_requests = requester.name and (queue or self._held[requester])
+        if is_behind_own_requests and self._keeps_reserve:
             _BACKLOGGED.add(asyncio.current_task())
         queue.append(granted)
         _add(self._waiting_by_namespace, requester.namespace, 1)
@@ -90,6 +100,7 @@ class FairSemaphore:
                 self.release()
             raise
         finally:
+            _WAITING.pop(asyncio.current_task(), None)
             _BACKLOGGED.discard(asyncio.current_task())
             _add(self._waiting_by_namespace, requester.namespace, -1)
 
@@ -126,10 +137,12 @@ class FairSemaphore:
         return min(share, self._permits / (1 + 1 / HPA_FACTOR) / (waiting + 1))
 
     def _admits_namespace(self, namespace: str) -> bool:
-        return (self._held_by_namespace[namespace] if namespace else 0) < NAMESPACE_FACTOR * self._free
+        is_limited = self._keeps_reserve and namespace
+        return (self._held_by_namespace[namespace] if is_limited else 0) < NAMESPACE_FACTOR * self._free
 
     def _admits_hpa(self, requester: Requester) -> bool:
-        return not requester.name or self._held[requester] < HPA_FACTOR * self._free
+        is_limited = self._keeps_reserve and requester.name
+        return not is_limited or self._held[requester] < HPA_FACTOR * self._free
 
     def _charge(self, requester: Requester, permits: int) -> None:
         self._free -= permits

@@ -27,7 +27,7 @@ PARSE_INTERVAL_S: Final = 0.12
 _UNPACED_TOKENS_MAX: Final = 80
 _TOKEN: Final = re.compile(r"\w{1,20}|\S")
 
-QUERIES_PER_NAMESPACE_MAX: Final = 200
+QUERIES_PER_NAMESPACE_MAX: Final = 2_500
 """The different queries that one namespace may have in use. A query in use keeps its place, so only new ones fail."""
 
 IN_USE_S: Final = 600

@@ -42,6 +42,12 @@ class Scope(msgspec.Struct, frozen=True, gc=False):
     is_from_helm: bool = False
     value_path: str = ""
 
+    @property
+    def is_annotated(self) -> bool:
+        """Whether a tenant wrote the query, and not an administrator or the user of a command."""
+        is_from_administrator = self.rule_line is not None or bool(self.value_path)
+        return bool(self.namespace) and not is_from_administrator
+
 
 UNRESTRICTED: Final = Scope("", "")
 """The scope of a query that the user of a command sends with their own credentials."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import math
 import re
 from contextlib import AbstractAsyncContextManager
 from functools import partial
@@ -31,7 +32,7 @@ from controller.metrics.prometheus.responses import (
     is_error,
     sanitize,
 )
-from controller.metrics.prometheus.scope import UNRESTRICTED, ScopedQuery, enforce_scope
+from controller.metrics.prometheus.scope import ScopedQuery, enforce_scope
 from controller.util.fairness import Pacer
 from controller.util.version import USER_AGENT
 
@@ -44,12 +45,13 @@ _GET_QUERY_MAX: Final = 3_000
 _ALWAYS_DECODED: Final = (200, 400)
 """With these statuses, a body that is not from Prometheus suggests a wrong --prometheus-url."""
 
+_PROXY_GAVE_UP: Final = (502, 504)
 _DECODED_ON_LOOP_MAX: Final = 256 * 1024
 
 ANNOTATION_BYTES_MAX: Final = 2 * 1024 * 1024
 """The response limit for an instant query that no rule defines. It is enough for one series for each of 20,000 pods."""
 
-ANNOTATION_TIMEOUT: Final = "5s"
+ANNOTATION_TIMEOUT_S: Final = 5.0
 """The time after which Prometheus stops evaluating such a query."""
 
 ANNOTATION_BYTES_PER_S: Final = 2 * 1024 * 1024
@@ -85,17 +87,19 @@ class PrometheusServer:
             PrometheusError: The query leaves its scope, the request failed or the response is unusable.
         """
         scope = query.scope
-        permit = self._queries.permit((query.text, scope.namespace), scope.rule_line)
-        params = {"query": query.text}
-        bytes_max = QUERY_BYTES_MAX
+        if scope.is_annotated:
+            permit = self._queries.tenant_permit(query.text, scope.namespace)
+        else:
+            permit = self._queries.permit((query.text, scope.namespace), scope.rule_line)
+
         # Configured queries get the limits of annotations too, because tenants write the series that they read.
-        is_annotation = scope.rule_line is None and scope != UNRESTRICTED
-        if is_annotation:
-            params["timeout"] = ANNOTATION_TIMEOUT
-            bytes_max = ANNOTATION_BYTES_MAX
+        is_limited = scope.is_annotated or bool(scope.value_path)
+        timeout_s = ANNOTATION_TIMEOUT_S if is_limited else self._settings.timeout_s
+        bytes_max = ANNOTATION_BYTES_MAX if is_limited else QUERY_BYTES_MAX
+        params = self._build_params(query.text, timeout_s)
 
         with enforce_scope(query):
-            status, body = await self._request("query", params, bytes_max, permit, paced=is_annotation)
+            status, body = await self._request("query", params, bytes_max, permit, paced=is_limited)
             decode = partial(decode_vector, status, body, query.labels, nan_as_zero=self._settings.nan_as_zero)
             return await asyncio.to_thread(decode) if len(body) > _DECODED_ON_LOOP_MAX else decode()
 
@@ -133,12 +137,14 @@ class PrometheusServer:
         """
         with enforce_scope(query):
             permit = self._listings.permit(query)
-            return decode_labels(*await self._request("query", {"query": query.text}, _DECODED_ON_LOOP_MAX, permit))
+            params = self._build_params(query.text, ANNOTATION_TIMEOUT_S)
+            return decode_labels(*await self._request("query", params, _DECODED_ON_LOOP_MAX, permit))
 
     async def query_samples(self, promql: str) -> list[SampledSeries]:
         """Run a user's own query, and return the result of `decode_samples`. Raise PrometheusError on failure."""
         permit = self._listings.permit(promql)
-        return decode_samples(*await self._request("query", {"query": promql}, QUERY_BYTES_MAX, permit))
+        params = self._build_params(promql, self._settings.timeout_s)
+        return decode_samples(*await self._request("query", params, QUERY_BYTES_MAX, permit))
 
     async def get_type(self, series: str) -> str:
         """Return `counter`, `gauge`, or "" if the targets disagree or do not say. Raise PrometheusError on failure."""
@@ -156,6 +162,11 @@ class PrometheusServer:
     async def close(self) -> None:
         """Close the connections."""
         await self._sessions.close()
+
+    def _build_params(self, promql: str, timeout_s: float) -> dict[str, str]:
+        """Return the parameters of an instant query. Prometheus must not work on it for longer than we wait."""
+        timeout_ms = math.ceil(1000 * min(timeout_s, self._settings.timeout_s))
+        return {"query": promql, "timeout": f"{timeout_ms}ms" if timeout_ms % 1000 else f"{timeout_ms // 1000}s"}
 
     async def _request(
         self,
@@ -185,6 +196,8 @@ class PrometheusServer:
                     allow_redirects=False,
                 ) as response:
                     outcome.has_failed = not response.ok
+                    if response.status not in _PROXY_GAVE_UP:
+                        outcome.responded_s = asyncio.get_running_loop().time()
                     return response.status, await self._read_body(response, bytes_max, paced=paced, may_cut=may_cut)
         except SecretError as error:
             raise PrometheusError(str(error)) from error

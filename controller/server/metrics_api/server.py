@@ -25,6 +25,7 @@ from controller.server.metrics_api.front_proxy import FrontProxyAuthenticator, U
 from controller.server.metrics_api.provider import MetricsProvider
 from controller.server.metrics_api.requests import MetricsApiError, RequestInfo, parse_path
 from controller.server.metrics_api.responses import build_status
+from controller.server.metrics_api.waiting import WaitingBudget
 from controller.server.responses import json_response
 from controller.telemetry.families import counter
 from controller.util.fairness import REQUESTER, Requester
@@ -59,6 +60,7 @@ class MetricsApiServer:
         self._families = families
         self._openapi = encode_openapi(families)
         self._in_flight: Counter[str] = Counter()
+        self._waiting = WaitingBudget()
         self._responses: Counter[int] = Counter()
         self.certificate = CertificateWatcher(cert_dir, "--metrics-api-cert-dir")
         self.authenticator = FrontProxyAuthenticator(self.certificate, informers)
@@ -79,9 +81,8 @@ class MetricsApiServer:
             try:
                 response = json_response(await self._serve(request, in_flight))
             except MetricsApiError as error:
+                # No error has Retry-After, because client-go would retry it and hold its worker meanwhile.
                 response = json_response(msgspec.json.encode(build_status(error)), error.status)
-                if error.status is HTTPStatus.TOO_MANY_REQUESTS:
-                    response.headers["Retry-After"] = "1"
             self._responses[response.status] += 1
             # A response that the client does not read stays in memory, so it still counts as in flight.
             await send_response(request, response)
@@ -103,7 +104,22 @@ class MetricsApiServer:
         in_flight.enter_context(self._count_in_flight(requester.namespace))
         in_flight.callback(REQUESTER.reset, REQUESTER.set(requester))
         await self._authorize(user, info)
-        return await self._provider.get(info, request.query)
+        if not info.namespace:
+            return await self._provider.get(info, request.query)
+
+        self._waiting.admit(requester)
+        read = asyncio.create_task(self._provider.get(info, request.query))
+        try:
+            return await self._waiting.wait(requester, read)
+        finally:
+            if not read.done():
+                self._abandon(read, requester.namespace)
+
+    def _abandon(self, read: asyncio.Task[bytes], key: str) -> None:
+        """Cancel a read. It counts as in flight until the query that it has started ends."""
+        read.cancel()
+        self._in_flight[key] += 1
+        read.add_done_callback(lambda _: self._release(key))
 
     async def _authorize(self, user: UserInfo, info: RequestInfo) -> None:
         try:
@@ -130,9 +146,12 @@ class MetricsApiServer:
         try:
             yield
         finally:
-            self._in_flight[key] -= 1
-            if not self._in_flight[key]:
-                del self._in_flight[key]
+            self._release(key)
+
+    def _release(self, key: str) -> None:
+        self._in_flight[key] -= 1
+        if not self._in_flight[key]:
+            del self._in_flight[key]
 
 
 def _build_requester(user: UserInfo, info: RequestInfo, url: str) -> Requester:

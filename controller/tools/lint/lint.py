@@ -49,7 +49,10 @@ from controller.util.text import escape_controls, printable
 UNDECODABLE = "Undecodable"
 """The error kind for syntax errors and type mismatches."""
 
-WARNING_CODES: Final = frozenset(code.value for code in Code if code is not Code.UNKNOWN_FIELD)
+_ERROR_CODES: Final = (Code.UNKNOWN_FIELD, Code.QUERY_REFUSED, Code.QUERIES_UNREADABLE)
+"""The API server accepts these mistakes, but kubectl's strict validation or the controller rejects them."""
+
+WARNING_CODES: Final = frozenset(code.value for code in Code if code not in _ERROR_CODES)
 """The codes that `--ignore` accepts."""
 
 _T = TypeVar("_T")
@@ -338,9 +341,8 @@ def _build_result(admission: Admission, target: Document | None, findings: Seque
         for problem in admission.errors
     )
     warnings = tuple(_locate(finding, admission, target) for finding in findings)
-    # The API server only warns about unknown fields, but kubectl requests strict validation.
-    errors += tuple(item for item in warnings if item.kind == Code.UNKNOWN_FIELD)
-    warnings = tuple(item for item in warnings if item.kind != Code.UNKNOWN_FIELD)
+    errors += tuple(item for item in warnings if item.kind in _ERROR_CODES)
+    warnings = tuple(item for item in warnings if item.kind not in _ERROR_CODES)
     return LintResult(
         document.file, document.line, _get_name(document), errors, warnings, None if errors else admission.stored
     )

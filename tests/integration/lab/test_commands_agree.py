@@ -120,7 +120,9 @@ def test_commands_report_the_same_mistakes(tmp_path: Path) -> None:
     scenario.write_text(yaml.safe_dump_all(manifests))
     expected = {code: {code} for code in MISTAKES}
     linted = [json.loads(line) for line in run_cli("lint", scenario, "-o=json").lines]
-    warnings = [{"about": f"/{hpa['name']}", "code": item["kind"]} for hpa in linted for item in hpa["advice"]]
+    warnings = [
+        {"about": f"/{hpa['name']}", "code": item["kind"]} for hpa in linted for item in hpa["details"] + hpa["advice"]
+    ]
     assert group_codes(warnings) == expected
 
     async def main() -> None:

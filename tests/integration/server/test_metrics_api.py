@@ -84,6 +84,7 @@ class Environment:
         url = URL(f"https://127.0.0.1:{self.manager.server.metrics_api.port}{path}", encoded=True)
         try:
             async with session.get(url, headers=headers) as response:
+                assert "Retry-After" not in response.headers
                 return response.status, await response.json()
         except (aiohttp.ClientConnectionError, ssl.SSLError):
             return 0, None
@@ -443,7 +444,28 @@ async def test_discovery_succeeds_while_prometheus_is_down(tmp_path: Path) -> No
         assert (await env.get(EXTERNAL))[0] == 404
 
 
-async def test_flood_of_hanging_requests_does_not_block_other_namespaces(env: Environment) -> None:
+async def test_spent_budget_ends_waiting_requests_whose_query_still_counts(env: Environment) -> None:
+    released = asyncio.Event()
+
+    async def hang(_: Received, writer: asyncio.StreamWriter) -> None:
+        await released.wait()
+        writer.write(http_response(b"failed", status="500 Internal Server Error"))
+
+    env.prometheus.default = hang
+    requests = [asyncio.create_task(env.get(PODS)) for _ in range(20)]
+    status, body = await next(asyncio.as_completed(requests))
+    assert status == 503
+    assert "budget" in body["message"]
+    with patch("controller.server.metrics_api.server.REQUESTS_IN_FLIGHT_MAX", 5):
+        assert (await env.get(PODS))[0] == 429
+    released.set()
+    await asyncio.gather(*requests)
+
+
+async def test_flood_of_hanging_requests_does_not_block_other_namespaces(
+    env: Environment, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("controller.server.metrics_api.waiting.INTERVAL_S", 3600)  # Keep the budget out of it.
     released = asyncio.Event()
 
     async def hang(_: Received, writer: asyncio.StreamWriter) -> None:

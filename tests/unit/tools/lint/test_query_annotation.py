@@ -9,7 +9,9 @@ from hypothesis import strategies as st
 
 from controller.api.annotations import ANNOTATION, Queries, get_queries, read_queries
 from controller.api.limits import QUERIES_CHARACTERS_MAX
-from tests.unit.tools.lint.manifests import list_warnings, metric, v2
+from controller.api.spec import Gates
+from controller.tools.lint.lint import lint
+from tests.unit.tools.lint.manifests import list_warnings, metric, parse, v2
 
 AVERAGE = {"type": "AverageValue", "averageValue": "10"}
 
@@ -90,13 +92,14 @@ def test_get_queries_from_metadata() -> None:
         ("rps", None, ["queries-unreadable"]),
     ],
 )
-def test_query_warnings(text: str, selector: dict[str, object] | None, expected: list[str]) -> None:
+def test_rejected_query_is_an_error(text: str, selector: dict[str, object] | None, expected: list[str]) -> None:
     identifier = {"name": "rps"} | ({} if selector is None else {"selector": selector})
     manifest = v2(
         {"metadata.annotations": {ANNOTATION: text}, "spec.metrics": [metric("pods", AVERAGE, metric=identifier)]}
     )
-    found = [item for item in list_warnings(manifest) if ANNOTATION in item.field]
-    assert [item.kind for item in found] == expected
+    [result] = lint([parse(manifest)], Gates())
+    assert [item.kind for item in result.errors] == [code for code in expected if code != "query-unused"]
+    assert [item.kind for item in result.warnings] == [code for code in expected if code == "query-unused"]
 
 
 def test_object_and_external_queries_count_as_used() -> None:
