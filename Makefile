@@ -196,6 +196,10 @@ bench-dashboard: $(VENV)/.development ## Measure the dashboard's CPU time with 1
 bench-queries: $(VENV)/.development ## Find the costliest annotated queries on Prometheus 3 (after `make e2e`)
 	$(BIN)/python -m tests.benchmarks.query_language
 
+.PHONY: bench-memory
+bench-memory: $(VENV)/.development ## Measure the memory of the largest HPAs (after `make e2e`)
+	$(BIN)/python -m tests.benchmarks.hpa_memory
+
 .PHONY: bench-history
 bench-history: $(VENV)/.development ## Measure how many rescales of 3,000 HPAs the sync log keeps
 	$(BIN)/python -m tests.benchmarks.micro.history

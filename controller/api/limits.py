@@ -24,6 +24,12 @@ SELECTOR_REQUIREMENTS_MAX: Final = 100
 SELECTOR_VALUES_MAX: Final = 1_000
 """The values in all requirements of a label selector."""
 
+HPA_REQUIREMENTS_MAX: Final = 200
+"""The requirements of all metric selectors of an HPA. A decoded requirement is 30 times as large as its JSON."""
+
+HPA_VALUES_MAX: Final = 2_000
+"""The values in all those requirements."""
+
 POD_LABELS_BYTES_MAX: Final = 16 * 1024
 """The size of a pod's labels as JSON. The cache holds all pods of the cluster, and it skips a larger pod."""
 

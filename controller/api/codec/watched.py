@@ -1,6 +1,6 @@
 """Decode HPAs and pods into the objects that informers store."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -9,14 +9,22 @@ from controller.api.codec.autoscalers import EncodedAutoscaler, decode_autoscale
 from controller.api.codec.errors import DecodeError
 from controller.api.codec.pods import decode_pod
 from controller.api.extensions import decode_extensions
-from controller.api.limits import METRICS_MAX, POLICIES_MAX, LimitExceededError, check_spec_size
+from controller.api.limits import (
+    HPA_REQUIREMENTS_MAX,
+    HPA_VALUES_MAX,
+    METRICS_MAX,
+    POLICIES_MAX,
+    LimitExceededError,
+    check_spec_size,
+)
 from controller.api.objects import HorizontalPodAutoscaler, StatusWrite, WatchedPod
-from controller.api.spec import Reference, Spec
+from controller.api.spec import ExternalMetric, MetricIdentifier, ObjectMetric, PodsMetric, Reference, Spec
 from controller.api.status import Status
 from controller.util.text import intern
 from controller.util.version import PROGRAM
 
 _EMPTY_SPEC: Final = Spec(Reference("", ""), 0)
+_NAMED_METRICS: Final = (PodsMetric, ObjectMetric, ExternalMetric)
 
 
 def decode_watched_pod(body: bytes) -> tuple[WatchedPod, str]:
@@ -76,16 +84,42 @@ def _decode_within_limits(encoded: EncodedAutoscaler, same_spec: Spec | None) ->
         spec, status = encoded.decode(same_spec)
         _check_spec(spec)
     except LimitExceededError as error:
-        return *encoded.decode(_EMPTY_SPEC), error
-    return spec, status, None
+        spec, status = encoded.decode(_EMPTY_SPEC)
+        return spec, _limit_status(status), error
+    return spec, _limit_status(status), None
+
+
+def _limit_status(status: Status) -> Status:
+    """Drop current metrics that are beyond the limits. Another controller copies them from a spec of any size."""
+    try:
+        _check_length(status.metrics, METRICS_MAX, "status.currentMetrics")
+        _check_selectors(entry.metric for entry in status.metrics if entry.metric is not None)
+    except LimitExceededError:
+        return replace(status, metrics=())
+    return status
 
 
 def _check_spec(spec: Spec) -> None:
-    """Raise `LimitExceededError` if the spec has too many metrics or scaling policies."""
+    """Raise `LimitExceededError` if the spec has too many metrics, selector requirements or scaling policies."""
     _check_length(spec.metrics, METRICS_MAX, "spec.metrics")
+    _check_selectors(item.metric for item in spec.metrics if isinstance(item, _NAMED_METRICS))
     if spec.behavior is not None:
         _check_length(spec.behavior.scale_up.policies, POLICIES_MAX, "spec.behavior.scaleUp.policies")
         _check_length(spec.behavior.scale_down.policies, POLICIES_MAX, "spec.behavior.scaleDown.policies")
+
+
+def _check_selectors(metrics: Iterable[MetricIdentifier]) -> None:
+    requirement_count = 0
+    value_count = 0
+    for metric in metrics:
+        if (selector := metric.selector) is not None:
+            requirement_count += len(selector.match_labels) + len(selector.match_expressions)
+            value_count += len(selector.match_labels) + sum(len(entry.values) for entry in selector.match_expressions)
+    if requirement_count > HPA_REQUIREMENTS_MAX or value_count > HPA_VALUES_MAX:
+        raise LimitExceededError(
+            f"the metric selectors have {requirement_count} requirements and {value_count} values in total, and the "
+            f"limits are {HPA_REQUIREMENTS_MAX} and {HPA_VALUES_MAX} - at `$.spec.metrics`; select by fewer labels"
+        )
 
 
 def _check_length(entries: Sequence[object], length_max: int, path: str) -> None:

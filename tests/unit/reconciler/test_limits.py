@@ -1,6 +1,7 @@
 """The limits per HPA and the sharing of workers, in virtual time."""
 
 import asyncio
+import json
 from collections import Counter
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -30,12 +31,30 @@ from tests.support.control_loop.tasks import now_s
 from tests.support.kube_clients import build_config
 
 POLICY = {"type": "Pods", "value": 4, "periodSeconds": 15}
+LABELS = {"matchLabels": {f"l{number}": "a" for number in range(67)}}
+VALUES = {"matchExpressions": [{"key": "a", "operator": "In", "values": ["a"] * 667}]}
 OVERSIZED: dict[str, Callable[[Any], Any]] = {
     "spec.metrics has 101": lambda metric: {"metrics": [metric] * (limits.METRICS_MAX + 1)},
     "scaleDown.policies has 51": lambda _: {"behavior": {"scaleDown": {"policies": [POLICY] * 51}}},
     "scaleUp.policies has 51": lambda _: {"behavior": {"scaleUp": {"policies": [POLICY] * 51}}},
     f"the limit is {limits.SPEC_BYTES_MAX}": lambda metric: {"metrics": [metric] * 8_000},
+    "201 requirements": lambda _: {"metrics": [build_external(LABELS)] * 3},
+    "2001 values": lambda _: {"metrics": [build_external(VALUES)] * 3},
 }
+
+
+def build_external(selector: object) -> dict[str, Any]:
+    return {"type": "External", "external": {"metric": {"name": "queue", "selector": selector}}}
+
+
+@pytest.mark.parametrize(("count", "kept_count"), [(2, 2), (3, 0)])
+def test_status_keeps_no_metrics_beyond_the_limits(count: int, kept_count: int) -> None:
+    spec = {"scaleTargetRef": {"kind": "Deployment", "name": "web"}, "maxReplicas": 2}
+    status = {"currentMetrics": [build_external(LABELS)] * count}
+    body = json.dumps({"metadata": {"name": "web"}, "spec": spec, "status": status})
+    hpa, _ = watched.decode_watched_autoscaler(body.encode())
+    assert hpa.problem is None
+    assert len(hpa.status.metrics) == kept_count
 
 
 def build_cluster(monkeypatch: pytest.MonkeyPatch) -> StubCluster:
