@@ -5,9 +5,12 @@ from other web pages in the user's browser.
 """
 
 import asyncio
+import base64
 import ipaddress
+import re
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -25,6 +28,10 @@ from controller.util.files import describe_error, get_file_versions, reject_pass
 
 RELOAD_INTERVAL_S: Final = 10.0
 """Time between checks for a renewed certificate."""
+
+_PEM_BODY: Final = re.compile(rb"CERTIFICATE-----([^-]+)-----END")
+_VALIDITY: Final = re.compile(rb"\x30\x1e\x17\x0d\d{12}Z\x17\x0d(\d{12}Z)")
+"""The DER encoding of notBefore and notAfter up to the year 2049 (RFC 5280, 4.1.2.5). `ssl` does not expose them."""
 
 _PREFIX: Final = "bearer "
 _HEADERS: Final = {
@@ -73,6 +80,7 @@ class CertificateWatcher:
         while True:
             await asyncio.sleep(RELOAD_INTERVAL_S)
             self.refresh()
+            self._warn_if_expired()
 
     def refresh(self) -> None:
         """Reload the files if they changed. If they are invalid, keep the current certificate."""
@@ -106,8 +114,27 @@ class CertificateWatcher:
     def _load(self) -> None:
         context = _create_context(self._client_ca)
         context.load_cert_chain(self._certificate, self._key, reject_passphrase(str(self._key)))
+        self._expires = _find_expiry(self._certificate.read_bytes())
         self._context = context
         self._with_current_ca.add(context)
+        self._warn_if_expired()
+
+    def _warn_if_expired(self) -> None:
+        """Warn once for each loaded certificate."""
+        if self._expires is not None and self._expires < datetime.now(UTC):  # noqa: TID251 - TLS uses the real time
+            _log.warning(
+                "the serving certificate has expired; renew it",
+                file=str(self._certificate),
+                not_after=self._expires.isoformat(),
+            )
+            self._expires = None
+
+
+def _find_expiry(pem: bytes) -> datetime | None:
+    """Return notAfter of the first certificate in a valid PEM file, or None if it is after 2049."""
+    body = _PEM_BODY.search(pem)
+    validity = _VALIDITY.search(base64.b64decode(body[1])) if body else None
+    return datetime.strptime(validity[1].decode(), "%y%m%d%H%M%S%z") if validity else None
 
 
 def _create_context(client_ca: str) -> ssl.SSLContext:

@@ -53,6 +53,23 @@ _KEDA_VERSION: Final = "external.metrics.k8s.io/v1beta1"
 _EXAMINE_QUERY: Final = "examine the query's series with `kubectl hpa doctor --prometheus-url URL`"
 _INSECURE_TLS: Final = "--kubelet-insecure-tls"
 _NO_READY_PODS: Final = ("MissingEndpoints", "EndpointsNotFound")
+_CERTIFICATE_FAULTS: Final = {
+    "x509: certificate has expired.* is before ": (
+        "is not valid yet",
+        "correct the clocks, or replace the certificate",
+    ),
+    "x509: certificate has expired": ("has expired", "renew the certificate"),
+    "x509: certificate signed by unknown authority": (
+        "is signed by an unknown CA",
+        "put its CA into the APIService's spec.caBundle, or replace the certificate",
+    ),
+    "x509: certificate (is valid for|is not valid for any names|relies on legacy Common Name)": (
+        "has the wrong name",
+        "replace the certificate with one for the DNS name of the Service",
+    ),
+    "x509: ": ("is invalid", "replace the certificate"),
+}
+"""The fault of a serving certificate and its fix, for each error of Go's crypto/x509. The first match wins."""
 
 
 def check_metrics_apis(
@@ -85,8 +102,17 @@ def check_metrics_apis(
             code = Code.API_UNAVAILABLE
             text = f"{broken} is unavailable ({apis.unavailable[broken]})"
             remedy, snippet = _fix_unavailable(broken, apis.unavailable[broken], apis.providers.get(broken))
+            if found := _find_certificate_fault(apis.unavailable[broken]):
+                fault, remedy = found
+                owner = apis.providers.get(broken, "its server")
+                text = f"{broken} is unavailable because the serving certificate of {owner} {fault}"
+                text += f" (x509: {apis.unavailable[broken].partition('x509: ')[2]})"
         text += f"; required by {format_count('HPA', keys)}"
         yield Finding(code, text, remedy, about=api.group, hpas=keys, snippet=snippet)
+
+
+def _find_certificate_fault(error: str) -> tuple[str, str] | None:
+    return next((found for pattern, found in _CERTIFICATE_FAULTS.items() if re.search(pattern, error)), None)
 
 
 def _has_query(metric: MetricSpec, queried: Collection[str]) -> bool:

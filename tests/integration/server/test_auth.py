@@ -5,6 +5,7 @@ import os
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, cast
 from unittest.mock import AsyncMock
@@ -15,6 +16,7 @@ import structlog
 import trustme
 from aiohttp import web
 from aiohttp.test_utils import TestServer
+from structlog.testing import capture_logs
 
 from controller.kube.errors import ApiError, AuthError, TransportError
 from controller.kube.reviews import CACHE_SIZE, CACHE_TTL_S, DelegatingAuthorizer, UserInfo
@@ -274,3 +276,13 @@ async def test_revoked_access_ends_after_one_minute(monkeypatch: pytest.MonkeyPa
     assert await authorizer.is_allowed(user, {})
     now_s = 61
     assert not await authorizer.is_allowed(user, {})
+
+
+@pytest.mark.parametrize(("year", "dates"), [(2020, ["2020-03-04T00:00:00+00:00"]), (2049, []), (2120, [])])
+def test_expired_certificate_is_logged_with_its_date(tmp_path: Path, year: int, dates: list[str]) -> None:
+    leaf = trustme.CA().issue_cert("localhost", not_after=datetime(year, 3, 4, tzinfo=UTC))
+    for name in ("tls.crt", "tls.key"):
+        leaf.private_key_and_cert_chain_pem.write_to_path(tmp_path / name)
+    with capture_logs() as logs:
+        CertificateWatcher(str(tmp_path))
+    assert [log["not_after"] for log in logs if log["log_level"] == "warning"] == dates

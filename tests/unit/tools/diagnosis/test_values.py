@@ -132,3 +132,27 @@ def test_served_api_is_not_blamed(error: str, annotated: tuple[str, ...]) -> Non
     version = "external.metrics.k8s.io/v1beta1"
     apis = ServedApis(frozenset((version,)), metrics={version: frozenset()})
     assert explain_api_error([AVERAGE], f"unable to get external metric backlog: {error}", apis, annotated) == ("", "")
+
+
+@pytest.mark.parametrize(
+    ("error", "fault"),
+    [
+        (
+            "has expired or is not yet valid: current time 2026-01-02T00:00:00Z is after 2026-01-01T00:00:00Z",
+            "has expired",
+        ),
+        ("has expired or is not yet valid: current time 2026-01-02T00:00:00Z is before 2027", "is not valid yet"),
+        ("signed by unknown authority", "is signed by an unknown CA"),
+        ("is valid for localhost, not adapter.a.svc", "has the wrong name"),
+        ("specifies an incompatible key usage", "is invalid"),
+    ],
+)
+def test_certificate_fault_is_named(error: str, fault: str) -> None:
+    version = "metrics.k8s.io/v1beta1"
+    provider = ApiProvider("a", "adapter")
+    reason = f"FailedDiscoveryCheck: tls: failed to verify certificate: x509: certificate {error}"
+    apis = ServedApis(frozenset(), {version: reason}, {version: provider})
+    [finding] = map(ReportedFinding.from_finding, check_metrics_apis([make_hpa("web", b.cpu(50))], apis))
+    assert f"the serving certificate of {provider} {fault}" in finding.text
+    assert "the certificate" in finding.remedy
+    assert "firewall" not in finding.remedy
