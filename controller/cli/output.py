@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, TextIO
 import msgspec
 
 from controller.tools.errors import EXIT_OK
-from controller.util.text import escape_controls
+from controller.util.text import escape_controls, escape_json_controls
 
 if TYPE_CHECKING:
     from rich.text import Text
@@ -137,8 +137,17 @@ def format_object(value: object, output: str, *, stream: bool = False) -> str:
     """
     body = value if isinstance(value, bytes) else msgspec.json.encode(value)
     if output == "json":
-        return (body if stream else msgspec.json.format(body, indent=2)).decode().rstrip()
-    return ("---\n" if stream else "") + msgspec.yaml.encode(msgspec.json.decode(body)).decode().rstrip()
+        return escape_json_controls(body if stream else msgspec.json.format(body, indent=2)).decode().rstrip()
+
+    import yaml  # noqa: PLC0415 - most commands start faster without it
+
+    document = msgspec.json.decode(body)
+    # PyYAML escapes direction characters only together with all other non-ASCII characters.
+    plain = msgspec.json.encode(document)
+    is_harmless = escape_json_controls(plain) == plain
+    dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
+    text = yaml.dump(document, Dumper=dumper, allow_unicode=is_harmless, sort_keys=False)
+    return ("---\n" if stream else "") + text.rstrip()
 
 
 def print_object(value: object, output: str, *, stream: bool = False) -> None:

@@ -4,11 +4,12 @@ import msgspec
 from aiohttp import web
 
 from controller.util.errors import ErrorResponse
+from controller.util.text import escape_json_controls
 
 
 def json_response(body: bytes, status: int = 200) -> web.Response:
     """Wrap encoded JSON in a response."""
-    return web.Response(status=status, body=body, content_type="application/json")
+    return web.Response(status=status, body=escape_json_controls(body), content_type="application/json")
 
 
 def error_response(status: int, message: str) -> web.Response:

@@ -9,6 +9,8 @@ from typing import Any, Final, TextIO, cast
 import msgspec
 import structlog
 
+from controller.util.text import escape_controls, escape_json_controls
+
 LEVELS: Final = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 FORMATS: Final = ("json", "console")
 
@@ -37,12 +39,13 @@ def configure(level: str, log_format: str, stream: TextIO | None = None) -> None
         ]
     else:
         renderers = [
+            _escape_values,
             structlog.dev.ConsoleRenderer(
                 colors=stream.isatty(),
                 timestamp_key="time",
                 pad_event_to=36,
                 exception_formatter=structlog.dev.plain_traceback,
-            )
+            ),
         ]
     structlog.configure(
         processors=[*shared, *renderers],
@@ -76,10 +79,18 @@ class _BestEffortStream:
             self._stream.flush()
 
 
+def _escape_values(_logger: object, _method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
+    """Escape the strings without a space. The console renderer escapes only the strings that it quotes."""
+    for key, value in event.items():
+        if isinstance(value, str) and " " not in value:
+            event[key] = escape_controls(value)
+    return event
+
+
 def _encode_json(event: dict[str, Any], **_: Any) -> str:
     # A fixed order of the main keys keeps raw JSON logs readable.
     first = {key: event[key] for key in ("time", "level", "message") if key in event}
     try:
-        return msgspec.json.encode(first | event, enc_hook=repr).decode()
+        return escape_json_controls(msgspec.json.encode(first | event, enc_hook=repr)).decode()
     except UnicodeEncodeError:  # File names can contain lone surrogates, which msgspec rejects.
         return json.dumps(first | event, default=repr)

@@ -7,7 +7,9 @@ from functools import lru_cache
 from typing import Final
 
 MESSAGE_CHARACTERS_MAX: Final = 400
-_NOT_PRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+_CONTROLS: Final = "\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069"
+_RAW_IN_JSON: Final = re.compile(f"[{_CONTROLS}]")
+_NOT_PRINTABLE: Final = re.compile(f"[\x00-\x1f{_CONTROLS}\ud800-\udfff]")
 
 intern: Final[Callable[[str], str]] = lru_cache(maxsize=8_192)(str) if sys.version_info[:2] == (3, 12) else sys.intern
 """Return a shared copy of a string. Python 3.12 never frees the result of `sys.intern`."""
@@ -26,3 +28,10 @@ def to_one_line(text: str, characters_max: int = MESSAGE_CHARACTERS_MAX) -> str:
 def escape_controls(text: str) -> str:
     """Escape control characters, line separators, text direction overrides and lone surrogates."""
     return _NOT_PRINTABLE.sub(lambda match: match[0].encode("unicode_escape").decode(), text)
+
+
+def escape_json_controls(body: bytes) -> bytes:
+    """Escape the control and direction characters that JSON encoders leave raw. The value stays the same."""
+    if body.isascii():
+        return body.replace(b"\x7f", rb"\u007f")
+    return _RAW_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", body.decode()).encode()

@@ -12,7 +12,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from controller.tools.summary import MetricValue, Point
-from controller.util.text import printable
+from controller.util.text import escape_controls, printable
 
 
 class TimelineEvent(msgspec.Struct, frozen=True):
@@ -98,7 +98,7 @@ def build_timeline_figure(points: Sequence[Point], events: Sequence[TimelineEven
 
 
 def _escape(text: str) -> str:
-    return html.escape(text, quote=False)
+    return html.escape(escape_controls(text), quote=False)
 
 
 def _build_line(name: str, values: Values, color: str, **style: Any) -> Trace:

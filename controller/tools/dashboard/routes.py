@@ -31,7 +31,7 @@ from controller.tools.formatting import format_duration
 from controller.tools.localtime import find_zone, format_local, localize
 from controller.tools.shell import format_commands, kubectl
 from controller.tools.summary import NS_PER_MS
-from controller.util.text import printable
+from controller.util.text import escape_controls, printable
 from controller.util.version import __version__
 
 _PACKAGE: Final = "controller.tools.dashboard"
@@ -91,9 +91,14 @@ async def _serve_page(template: str, read: _Reader, request: web.Request) -> web
         status, title = _ERRORS[type(error)]
         template = "error.html"
         context = {"title": title, "message": str(error), "data": {"controllers": ()}}
-    text = await asyncio.to_thread(lambda: _templates.get_template(template).render(context))
-    body = text.encode(errors="replace")  # File names may contain surrogates.
+    body = await asyncio.to_thread(_render_page, template, context)
     return web.Response(status=status, body=body, content_type="text/html", headers={"Cache-Control": "no-store"})
+
+
+def _render_page(template: str, context: dict[str, Any]) -> bytes:
+    """Render a page, and show control characters as the text output does. HTML's own escapes would not disarm them."""
+    lines = _templates.get_template(template).render(context).split("\n")
+    return "\n".join(map(escape_controls, lines)).encode()
 
 
 async def _serve_json(read: _Reader, request: web.Request) -> web.StreamResponse:

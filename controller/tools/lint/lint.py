@@ -44,7 +44,7 @@ from controller.tools.manifest.tree import (
     get_string,
     to_json,
 )
-from controller.util.text import escape_controls, printable
+from controller.util.text import escape_controls, escape_json_controls, printable
 
 UNDECODABLE = "Undecodable"
 """The error kind for syntax errors and type mismatches."""
@@ -416,7 +416,7 @@ def format_json_lines(results: Sequence[LintResult]) -> Iterator[str]:
     for result in results:
         errors, warnings = (tuple(map(_escape_finding, findings)) for findings in (result.errors, result.warnings))
         escaped = msgspec.structs.replace(result, file=escape_controls(result.file), errors=errors, warnings=warnings)
-        yield msgspec.json.encode(_to_dict(escaped)).decode()
+        yield escape_json_controls(msgspec.json.encode(_to_dict(escaped))).decode()
 
 
 def _escape_finding(finding: LintMessage) -> LintMessage:
