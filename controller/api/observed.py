@@ -1,7 +1,7 @@
 """The inputs of a sync: the target's scale, its pods and the metric readings."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, Literal, assert_never
+from typing import Literal, assert_never
 
 import msgspec
 
@@ -121,39 +121,6 @@ class PodUsage(msgspec.Struct, frozen=True, gc=False):
     containers: tuple[ContainerUsage, ...]
 
 
-UNMAPPED: Final = "__unmapped__"
-"""Stands for the label of a resource that a rule does not map."""
-
-
-class QueryProbe(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Evidence about a query, which is collected on request. It holds no label values of other namespaces.
-
-    Attributes:
-        series: The name of the series that the other attributes describe.
-        series_type: `counter` or `gauge` according to the scrape metadata, or "" if it is unknown.
-        is_undiscovered: Whether the rule does not provide the metric. The query is then the rule's `seriesQuery`.
-        unmatched: For an empty result, the role and text of the first matcher that leaves no series. The roles are
-            `series`, `namespace`, `objects`, `selector` and `fixed`. If all match, it is `range` or `expression`.
-        labels: The labels of a series that exists. A hidden value is "".
-        relabeled: The mapped label and the label that holds the HPA's names instead, by resource.
-        duplicate: The label that separates two series with the same measurement, and a matcher that keeps one.
-        age_s: The present age of the oldest sample, if the sync did not read the scrape times.
-        error: The reason that the evidence is incomplete, or "".
-        target_fault: For the empty query of a guard, a description of the scrape targets that fail, or "".
-    """
-
-    series: str = ""
-    series_type: str = ""
-    is_undiscovered: bool = False
-    unmatched: tuple[str, str] | None = None
-    labels: Mapping[str, str] = {}
-    relabeled: Mapping[str, tuple[str, str]] = {}
-    duplicate: tuple[str, str] | None = None
-    error: str = ""
-    age_s: float | None = None
-    target_fault: str = ""
-
-
 class QueryTrace(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """A PromQL query as it was sent, and facts about its result. It never affects decisions.
 
@@ -168,7 +135,6 @@ class QueryTrace(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         non_finite: `NaN` or `infinity` for each such value, by object name ("" for an External metric).
         ignored: The label matchers that the rule does not use, by role: `namespace`, `objects` or `selector`.
         colliding: If several series of the namespace have the metric's name, their names. The query reads the first.
-        probe: Further evidence. Only the tools that explain a sync set it.
     """
 
     promql: str
@@ -178,7 +144,6 @@ class QueryTrace(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     non_finite: Mapping[str, str] = {}
     ignored: Mapping[str, str] = {}
     is_shared: bool = False
-    probe: QueryProbe | None = None
     rule_location: str = ""
     value_path: str = ""
     colliding: tuple[str, ...] = ()

@@ -19,7 +19,6 @@ from controller.tools.explain.response import PATH as EXPLAIN_PATH
 from controller.tools.introspection.observers.shadow import ShadowComparator
 from controller.tools.introspection.observers.sync_log import SyncLog
 from controller.tools.introspection.preflight import PreflightChecks
-from controller.tools.introspection.probe import build_prober
 from controller.tools.introspection.routes import shadow
 from controller.tools.introspection.routes.common import Availability
 from controller.tools.introspection.routes.explain import build_explain_route
@@ -47,7 +46,6 @@ class Introspection(Addon):
         clock = components.clock
         foreign_writers = components.foreign_writers
         get_settings = components.get_settings
-        prober = build_prober(components.metrics)
         autoscalers = informers.autoscalers
         period_s = options.sync_period_s
         self._options = options
@@ -56,9 +54,7 @@ class Introspection(Addon):
         self._availability = availability = Availability(
             autoscalers.get, components.elector, options.identity, options.shard, options.namespaces
         )
-        self._sync_log = SyncLog(
-            capacity_bytes=options.sync_log_mib * 2**20, inspect=prober.inspect if prober else None
-        )
+        self._sync_log = SyncLog(capacity_bytes=options.sync_log_mib * 2**20)
         self._summaries = SummaryStore()
         self._comparator = ShadowComparator(period_s=period_s)
         foreign_writers.add_listener(self._comparator.on_foreign_write)
@@ -95,7 +91,6 @@ class Introspection(Addon):
                 get_settings,
                 options,
                 get_duplicates,
-                sync_log=self._sync_log,
             ),
             SHADOW_PATH: shadow.build_shadow_route(self._comparator, foreign_writers, autoscalers),
             MODES_PATH: _build_constant_route(

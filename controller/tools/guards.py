@@ -8,7 +8,6 @@ never down (`computeReplicasForMetrics`), so a guard works under every HPA contr
 from collections.abc import Collection, Sequence
 from typing import Any, Final
 
-from controller.api.observed import Reading
 from controller.api.spec import ExternalMetric, MetricSpec, ObjectMetric, PodsMetric
 
 _SUFFIX: Final = "_guard"
@@ -42,12 +41,3 @@ def describe_closed_guard(metrics: Sequence[MetricSpec], failed: Collection[int]
     if not failed or not guards.keys() >= set(failed):
         return ""
     return f"scale-down is blocked because the data of {guards[min(failed)]} is incomplete"
-
-
-def describe_failing_target(readings: Sequence[Reading]) -> str:
-    """Like `describe_closed_guard`, but name the target that closes the guard. Return "" unless a probe found one."""
-    for reading in readings:
-        for trace in reading.queries:
-            if trace.probe and trace.probe.target_fault:
-                return f"scale-down is blocked because {trace.probe.target_fault}"
-    return ""

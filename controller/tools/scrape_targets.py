@@ -1,4 +1,4 @@
-"""Name the scrape targets that close a guard. The controller's probes and `doctor` share this."""
+"""Name the scrape targets that close a guard."""
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Final
@@ -7,7 +7,7 @@ from controller.tools.query_shape import MetricSelector, QueryShape
 
 Labels = Mapping[str, str]
 Fetch = Callable[[str], Awaitable[Sequence[Labels]]]
-"""Runs a PromQL query and returns the labels of each series. Label values from another namespace may be empty."""
+"""Runs a PromQL query and returns the labels of each series."""
 
 _NAMES_SHOWN: Final = 3
 _IS_FAILING: Final = {"min_over_time": "== 0", "max_over_time": "!= 0"}
@@ -38,10 +38,7 @@ def describe_failing(selector: MetricSelector, series: Iterable[Labels]) -> str:
 
 
 def describe_targets(series: Iterable[Labels]) -> str:
-    """Name scrape targets by their pod or instance, with their job. Return "" if the names are hidden.
-
-    The others are not counted, because a probe returns only some of the series.
-    """
+    """Name scrape targets by their pod or instance, with their job. Return "" if they have neither label."""
     names = sorted(
         f"{name} (job {labels.get('job', '')})"
         for labels in series

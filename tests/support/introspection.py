@@ -88,7 +88,6 @@ class FakeController:
                 lambda: DEFAULTS,
                 parse_options(),
                 lambda: self.duplicates,
-                sync_log=self.sync_log,
             ),
             shadow.PATH: build_shadow_route(self.shadow, self, self.hpas.values()),
         }

@@ -30,7 +30,6 @@ from controller.cli.output import (
     print_styled,
     wrap_block,
 )
-from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.remedies import ALL_PERMISSIONS
 from controller.tools.errors import EXIT_OK, ResponseError, UsageError
 from controller.tools.explain.history import fold
@@ -291,7 +290,7 @@ def _render_sync(response: ExplainResponse, width: int, *, verbose: bool) -> Ite
         if new := [line for line in lines if is_verbatim(f"  {line}") or not _is_repeated(line, said)]:
             yield from (Text(""), *render([title], "bold"), *render(f"  {line}" for line in new))
 
-    notes = [*(cause.text for cause in explained.causes if cause.code == Code.PROMETHEUS_NOT_EXAMINED), *response.notes]
+    notes = list(response.notes)
     if verbose:
         notes += (*explained.notes, f"decided with the rules of Kubernetes {explained.kubernetes_version}")
     if notes:
@@ -305,7 +304,7 @@ def _is_repeated(line: str, said: str) -> bool:
 
 def _format_diagnosis(explained: Explanation, *, verbose: bool) -> Iterator[str]:
     """Yield each cause that the headline does not name, its fix, and the error unless a cause explains it."""
-    causes = [cause for cause in explained.causes if cause.code != Code.PROMETHEUS_NOT_EXAMINED]
+    causes = explained.causes
     for cause in causes:
         label = "problem" if cause.severity == "problem" else "warning"
         if cause.is_inferred:
@@ -358,9 +357,7 @@ def _format_ages(metrics: tuple[MetricExplanation, ...]) -> Iterator[str]:
         if metric.guards:
             continue
         if metric.ages_s is None:
-            if metric.present_age_s is not None:
-                yield f"{metric.name}: the oldest sample is now {metric.present_age_s:g} s old{_format_origin(metric)}"
-            elif not metric.error:
+            if not metric.error:
                 hint = " (see --prometheus-sample-times)" if metric.queries else ""
                 yield f"{metric.name}: samples have no timestamp{_format_origin(metric)}{hint}"
             continue

@@ -24,7 +24,8 @@ from controller.util.flags import add_all
 from controller.util.text import escape_controls
 
 if TYPE_CHECKING:
-    from controller.tools.client.rules import EvaluatedHPA, Listing
+    from controller.tools.client.rules import Listing
+    from controller.tools.doctor.evaluation import EvaluatedHPA
     from controller.tools.introspection.routes.sources import Sources
 
 USAGE: Final = "[[NAMESPACE/]NAME] [--prometheus-rules FILE] [FLAGS]"
@@ -59,7 +60,7 @@ async def run(args: argparse.Namespace) -> int:
 
 def _parse_installed_rules(installed: "Sources") -> AdapterRules:
     if installed.rules:
-        return parse_rules(installed.rules, "installed-rules.yaml")
+        return parse_rules(installed.rules, installed.rules_file)
     if not installed.queries:
         raise UsageError("no installed rules found; pass --prometheus-rules FILE")
     return AdapterRules()
@@ -79,8 +80,11 @@ async def _list(args: argparse.Namespace, rules: AdapterRules, installed: "Sourc
 
 async def _evaluate(args: argparse.Namespace, rules: AdapterRules, installed: "Sources", server: ServerSettings) -> int:
     from controller.kube.flowcontrol import RequestClass
+    from controller.metrics.prometheus.server import PrometheusServer
     from controller.tools.client.client import connect_cluster
-    from controller.tools.client.rules import evaluate_hpa
+    from controller.tools.client.prometheus import ClusterAccess
+    from controller.tools.doctor.evaluation import evaluate_hpa
+    from controller.tools.resolver.resolver import Resolver
 
     settings = SourceSettings(
         dict.fromkeys(FAMILIES, (PROMETHEUS,)),
@@ -102,7 +106,14 @@ async def _evaluate(args: argparse.Namespace, rules: AdapterRules, installed: "S
         hpa, _ = decode_watched_autoscaler(body)
         if hpa.problem:
             raise CommandError(f"cannot decode HPA {hpa.key}: {hpa.problem}")
-        result = qualify_commands(await evaluate_hpa(client, hpa, rules, installed.queries, settings), args)
+
+        cluster = ClusterAccess(connection, client, installed if installed.prometheus_url else None)
+        resolver = Resolver(settings, PrometheusServer(server))
+        try:
+            result = await evaluate_hpa(cluster, hpa, resolver, rules)
+        finally:
+            await resolver.server.close()
+
     _print(args, result, _format_evaluation(result))
     has_problem = any(cause.severity == "problem" for metric in result.metrics for cause in metric.causes)
     return EXIT_FAILED if has_problem or not all(metric.values for metric in result.metrics) else EXIT_OK

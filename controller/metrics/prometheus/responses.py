@@ -176,10 +176,6 @@ def decode_names(status: int, body: bytes, *, is_cut: bool) -> list[str]:
         return _NAMES.decode(_extract_data(status, body)) or []
 
 
-def decode_labels(status: int, body: bytes) -> list[dict[str, str]]:
-    """Return all labels of each series in a /api/v1/query response. Raise PrometheusError on failure."""
-    with _decoding("response"):
-        return [item.metric for item in _VECTOR.decode(_RESULT.decode(_extract_data(status, body)).result)]
 
 
 def decode_samples(status: int, body: bytes) -> list[SampledSeries]:

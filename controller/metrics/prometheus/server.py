@@ -24,7 +24,6 @@ from controller.metrics.prometheus.responses import (
     SampledSeries,
     Vector,
     decode_has_series,
-    decode_labels,
     decode_names,
     decode_samples,
     decode_types,
@@ -128,17 +127,6 @@ class PrometheusServer:
         status, body = await self._request(endpoint, params, NAMES_BYTES_MAX, permit, paced=True, may_cut=True)
         is_cut = len(body) > NAMES_BYTES_MAX
         return decode_names(status, body, is_cut=is_cut), not is_cut
-
-    async def query_labels(self, query: ScopedQuery) -> list[dict[str, str]]:
-        """Run a probing query, without a permit of the syncs, and return the labels of each series.
-
-        Raises:
-            PrometheusError: The query leaves its scope, the request failed or the response is unusable.
-        """
-        with enforce_scope(query):
-            permit = self._listings.permit(query)
-            params = self._build_params(query.text, ANNOTATION_TIMEOUT_S)
-            return decode_labels(*await self._request("query", params, _DECODED_ON_LOOP_MAX, permit))
 
     async def query_samples(self, promql: str) -> list[SampledSeries]:
         """Run a user's own query, and return the result of `decode_samples`. Raise PrometheusError on failure."""

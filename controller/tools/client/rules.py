@@ -1,51 +1,30 @@
-"""List the metrics that a rules file provides, and run the queries of one HPA through the Prometheus client."""
+"""List the metrics that a rules file provides, and check the syntax of its queries."""
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 import msgspec
 
-from controller.algorithm.history import History
-from controller.algorithm.record import SyncInputs
-from controller.api import selectors
-from controller.api.annotations import get_queries
-from controller.api.codec.watched import decode_watched_pod
-from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.observed import Observation, Pod, ReadFailure, Scale
-from controller.api.spec import Autoscaler, metric_type
-from controller.kube.discovery import Discovery
 from controller.kube.errors import ConfigurationError
-from controller.kube.list_watch import Collection, list_objects
-from controller.kube.rest.client import RestClient
-from controller.kube.scale import ScaleClient
-from controller.metrics.options import ServerSettings, SourceSettings
+from controller.metrics.options import ServerSettings
 from controller.metrics.prometheus import listing
 from controller.metrics.prometheus.catalog import Catalog
 from controller.metrics.prometheus.configured import ConfiguredQueries, format_value_path
 from controller.metrics.prometheus.mapper import ResourceMapper, ResourceName, ResourceNames
+from controller.metrics.prometheus.matchers import Matchers, QueryError
 from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.queries import parse_query
-from controller.metrics.prometheus.rules import AdapterRules, GroupResource
-from controller.metrics.prometheus.scope import UNRESTRICTED, ScopedQuery
+from controller.metrics.prometheus.responses import PrometheusError
+from controller.metrics.prometheus.rules import AdapterRules, DiscoveryRule, GroupResource, name_rule
+from controller.metrics.prometheus.scope import UNRESTRICTED, Scope, ScopedQuery
 from controller.metrics.prometheus.server import PrometheusServer
-from controller.metrics.registry import Dependencies, build_metrics_router
 from controller.metrics.throttled_log import ThrottledLogger
-from controller.reconciler.fetch import build_query
-from controller.telemetry.monitor import PrometheusMonitor
 from controller.tools.client.client import connect_cluster
 from controller.tools.client.options import ControllerLocation
-from controller.tools.diagnosis.finding import ReportedFinding
-from controller.tools.diagnosis.prometheus import check_queries
-from controller.tools.diagnosis.snapshot import DecidedSync
-from controller.tools.diagnosis.syncs import check_value
 from controller.tools.errors import UnreachableError
-from controller.tools.explain.metrics import explain_queries
-from controller.tools.explain.response import QueryExplanation
-from controller.tools.formatting import metric_name
-from controller.tools.introspection.probe import build_prober
-from controller.tools.summary import get_values_milli
+from controller.tools.formatting import format_promql
 from controller.util.clock import SystemClock
 
 _COMMON_RESOURCES: Final = (
@@ -118,6 +97,7 @@ async def list_metrics(
     """List the metrics of all namespaces. Raise PrometheusError if Prometheus is unreachable."""
     async with open_catalog(rules, settings, age_max_s, location) as (catalog, notes):
         lists = [await listing.list_metrics(catalog, is_external=is_external) for is_external in (False, True)]
+        invalid = [await check_syntax(catalog.server, rule) for rule in (*rules.custom, *rules.external)]
     rows: dict[tuple[str, str, int, str], list[str]] = {}
     providers: dict[tuple[GroupResource | None, str], list[str]] = {}
     for item in (item for found in lists for item in found.items):
@@ -137,6 +117,7 @@ async def list_metrics(
         for found in lists
         for line, reason in found.unused.items()
     ]
+    problems += filter(None, invalid)
     problems += filter(None, (rule.check_external() for rule in rules.external))
     return Listing(sorted(metrics), problems, notes)
 
@@ -153,76 +134,26 @@ def add_queries(found: Listing, queries: ConfiguredQueries) -> None:
                 found.problems.append(f"configured query {value_path}: {error}")
 
 
-class EvaluatedMetric(msgspec.Struct):
-    """The queries of one metric. `template` is the matching rule's metricsQuery, and `values` is in whole units."""
-
-    name: str
-    type: str
-    template: str
-    queries: tuple[QueryExplanation, ...]
-    values: dict[str, float]
-    error: str
-    causes: list[ReportedFinding]
+def render_example(rule: DiscoveryRule) -> str:
+    """Render a rule's query for an invented pod. Raise QueryError if its template fails."""
+    matchers = Matchers(Scope("example"))
+    matchers.add_objects("pod", ["example"])
+    return matchers.render(rule.template, rule.series_name or "example", ["pod"]).text
 
 
-class EvaluatedHPA(msgspec.Struct):
-    """The metrics of an HPA in spec order, and limitations of the result."""
+async def check_syntax(server: PrometheusServer, rule: DiscoveryRule) -> str:
+    """Return why a rule's query is invalid for every HPA, or "". Raise PrometheusError if the server fails."""
+    if "LabelValuesByName" in rule.template.text:  # The HPA's selector supplies a part of the query.
+        return ""
 
-    hpa: str
-    metrics: list[EvaluatedMetric]
-    notes: list[str]
-
-
-async def evaluate_hpa(
-    client: RestClient,
-    hpa: HorizontalPodAutoscaler,
-    rules: AdapterRules,
-    configured: ConfiguredQueries,
-    settings: SourceSettings,
-) -> EvaluatedHPA:
-    """Read every metric, even if a sync would skip them. Raises `ApiError` if the pods cannot be listed."""
-    discovery = Discovery(client, asyncio.get_running_loop().time)
-    clock = SystemClock()
-    scale = await ScaleClient(client, discovery).get(hpa.namespace, hpa.spec.target)
-    result = EvaluatedHPA(hpa.key, [], [] if isinstance(scale, Scale) else [f"cannot find pods: {scale.message}"])
-    selector = selectors.parse(scale.selector if isinstance(scale, Scale) else "")
-    pods: tuple[Pod, ...] = ()
-    if selector.requirements:
-        bodies = list_objects(client, Collection("pods", hpa.namespace))
-        listed = [decode_watched_pod(body)[0].pod async for body in bodies]
-        pods = tuple(sorted((pod for pod in listed if selector.matches(pod.labels)), key=lambda pod: pod.name))
-    dependencies = Dependencies(
-        client=client, discovery=discovery, clock=clock, pods=lambda *_: pods, period_s=0, monitor=PrometheusMonitor()
-    )
-    autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec)
-    router = build_metrics_router(settings, dependencies, rules=rules, queries=configured)
-    queries = [build_query(autoscaler, metric, selector, get_queries(hpa.metadata)) for metric in autoscaler.metrics]
     try:
-        readings = [query if isinstance(query, ReadFailure) else await router.read(query) for query in queries]
-        inputs = SyncInputs(autoscaler, Observation(scale, hpa.status, pods, tuple(readings)), History(), clock.now())
-        inputs = await prober.inspect(inputs) if (prober := build_prober(router)) else inputs
-    finally:
-        await router.close()
-    for index, metric in enumerate(autoscaler.metrics):
-        if rules.usage is None and metric_type(metric).endswith("Resource"):
-            result.notes.append(f"skipped {metric_name(metric)}: the file has no resource rules")
-        else:
-            result.metrics.append(_summarize(inputs, index, rules))
-    return result
-
-
-def _summarize(inputs: SyncInputs, index: int, rules: AdapterRules) -> EvaluatedMetric:
-    metric = inputs.autoscaler.metrics[index]
-    reading = inputs.observation.readings[index]
-    lines = {trace.rule_line for trace in reading.queries}
-    templates = [rule.template.text for rule in (*rules.custom, *rules.external) if rule.line in lines]
-    findings = (*check_queries(inputs, index), *check_value(DecidedSync(inputs), index))
-    return EvaluatedMetric(
-        metric_name(metric),
-        metric_type(metric),
-        templates[0] if len(templates) == 1 else "",  # The default rules share one line.
-        explain_queries(reading),
-        {pod or "value": milli / 1000 for pod, milli in get_values_milli(reading, metric).items()},
-        reading.message if isinstance(reading, ReadFailure) else "",
-        [ReportedFinding.from_finding(finding) for finding in findings],
-    )
+        query = render_example(rule)
+        with suppress(PromqlError):
+            parse_query(query)
+            return ""
+        await server.query(ScopedQuery(query, UNRESTRICTED))  # The server may know an extension of PromQL.
+    except PrometheusError as error:
+        if not (error.is_query_error or isinstance(error, QueryError)):
+            raise
+        return f"{name_rule(rule)} has an invalid metricsQuery, {format_promql(rule.template.text)}: {error}"
+    return ""

@@ -87,16 +87,12 @@ async def _gather_evidence(
         async with limit:
             workloads.update((await reader.add_reports(await reader.read_targets(members))).workloads)
 
-    async def probe(syncs: list[CompressedSync]) -> None:
-        syncs[-1] = await sync_log.add_evidence(syncs[-1])
-
     recent = {hpa.key: sync_log.get_recent(hpa.key, LAST_MAX) for hpa in hpas[:_REPLAYED_MAX]}
     small = [item for item in by_namespace.items() if len(item[1]) <= _NAMESPACE_HPAS_MAX][:_NAMESPACES_MAX]
     with suppress(TimeoutError):
         async with asyncio.timeout(_TIMEOUT_S):
             await asyncio.gather(
                 *(read(ClusterReader(client, name, is_controller=True), members) for name, members in small if client),
-                *map(probe, filter(None, recent.values())),
                 read_apis(),
             )
     snapshot = Snapshot(hpas, workloads=workloads, apis=apis, now_ns=now().wall_ns)

@@ -212,8 +212,6 @@ class LocalSource:
         detail = Detail([replace(status, notes=status.notes + self._notes)], self._build_row(hpa, index), findings)
         async with self._timeline_lock:
             history = HpaHistory(self.sync_log, key, *await self._get_events(hpa), SYNCS_MAX)
-            if history.syncs:
-                history.syncs[-1] = await self.sync_log.add_evidence(history.syncs[-1])
             workload = await self._get_workload(key, history.syncs[-1]) if history.syncs else Workload()
             timeline = self._timelines.setdefault(key, Timeline())
             now_ms = self.now().wall_ns // NS_PER_MS

@@ -115,7 +115,6 @@ class Code(StrEnum):
     CPU_HUGE = "cpu-huge", Fix.DECISION, "value"
     UTILIZATION_UNREACHABLE = "utilization-unreachable", Fix.DECISION, "value"
     VPA_CONFLICT = "vpa-conflict", Fix.DECISION, "value", Trait.INFLATES | Trait.OWN_REDIRECT
-    PROMETHEUS_NOT_EXAMINED = "prometheus-not-examined", Fix.DECISION, "value", Trait.NOT_CHECKED
     PROMETHEUS_WRONG_VALUE = "prometheus-wrong-value", Fix.TESTED, "value", Trait.INFLATES
     PROMETHEUS_UNGUARDED = "prometheus-unguarded", Fix.DECISION, "value"
     PROMETHEUS_DOUBTFUL = "prometheus-doubtful", Fix.DECISION, "value"

@@ -35,6 +35,7 @@ class Finding(msgspec.Struct, frozen=True):
         is_inferred: Whether the finding is a possible cause instead of an observed fact.
         snippet: The commands that apply the remedy, or text that is ready to print, such as YAML. It may be empty.
         needs_review: Whether only `doctor`, which asks Prometheus for the series, can say more.
+        metric: The display name of the metric whose query is at fault, or "".
     """
 
     code: Code
@@ -50,6 +51,7 @@ class Finding(msgspec.Struct, frozen=True):
     is_inferred: bool = False
     snippet: Snippet = ""
     needs_review: bool = False
+    metric: str = ""
 
     @property
     def is_decision(self) -> bool:
@@ -88,6 +90,7 @@ class ReportedFinding(msgspec.Struct, frozen=True, kw_only=True):
         remedy: The fix, or "" if the evidence supports none.
         is_decision: Whether the remedy needs a person's judgment, instead of being a tested action.
         needs_review: Whether only `doctor`, which asks Prometheus for the series, can say more.
+        metric: The display name of the metric whose query is at fault, or "".
     """
 
     severity: Severity = "problem"
@@ -103,6 +106,7 @@ class ReportedFinding(msgspec.Struct, frozen=True, kw_only=True):
     container: str = ""
     is_decision: bool = msgspec.field(default=False, name="decision")
     needs_review: bool = msgspec.field(default=False, name="needsReview")
+    metric: str = ""
 
     @classmethod
     def from_finding(cls, finding: Finding) -> "ReportedFinding":

@@ -9,8 +9,7 @@ from controller.api.spec import Autoscaler
 from controller.api.status import Status
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, Snippet
-from controller.tools.diagnosis.snapshot import DecidedSync
-from controller.tools.guards import describe_closed_guard, describe_failing_target
+from controller.tools.guards import describe_closed_guard
 from controller.tools.shell import kubectl
 from controller.tools.status import describe_active_pause, list_failed_metrics
 from controller.tools.summary import Row
@@ -56,13 +55,8 @@ def suggest_resume(hpa: Autoscaler) -> Snippet:
     return (kubectl("hpa", "resume", hpa.key),)
 
 
-def check_guards(hpa: Autoscaler, status: Status, sync: DecidedSync | None = None) -> Iterator[Finding]:
+def check_guards(hpa: Autoscaler, status: Status) -> Iterator[Finding]:
     """Report a guard that blocks scale-downs while all other metrics have a value."""
     text = describe_closed_guard(hpa.metrics, list_failed_metrics(hpa, status))
-    if not text:
-        return
-
-    if sync is not None and (named := describe_failing_target(sync.inputs.observation.readings)):
-        yield Finding(Code.DATA_INCOMPLETE, named, REPAIR_TARGET, "advice")
-    else:
+    if text:
         yield Finding(Code.DATA_INCOMPLETE, text, "check the metric's scrape targets in Prometheus", "advice")

@@ -10,10 +10,10 @@ from controller.algorithm.record import SyncInputs
 from controller.algorithm.replica_calculator.pods import get_ready_pods_count
 from controller.algorithm.result import Proposal
 from controller.api.annotations import ANNOTATION, read_queries
-from controller.api.observed import UNMAPPED, PodsReading, QueryProbe, QueryTrace, ReadFailure, Reading, Sample, Scale
+from controller.api.observed import PodsReading, QueryTrace, ReadFailure, Reading, Sample, Scale
 from controller.api.selectors import LabelSelector
-from controller.api.spec import Autoscaler, ExternalMetric, MetricSpec, ObjectMetric, PodsMetric, has_value_target
-from controller.metrics.prometheus.promql.literals import PromqlError, quote_string
+from controller.api.spec import Autoscaler, ExternalMetric, ObjectMetric, PodsMetric, has_value_target
+from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.queries import restrict_to_namespace
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
@@ -29,15 +29,13 @@ from controller.util.timestamps import NANOSECONDS
 _FIRST_SAMPLE_NS: Final = 300 * NANOSECONDS
 """The time that Prometheus gets to discover and scrape a new pod."""
 _CHECK_CONNECTION: Final = (
-    "check that Prometheus is healthy, and check --prometheus-url, the credentials and network policies"
+    "check that Prometheus is healthy, and check the chart value prometheus.url, the credentials and network policies"
 )
-_NO_VALUE: Final = {Code.PROMETHEUS_NO_RULE, Code.PROMETHEUS_NO_DATA, Code.METRIC_FAILING}
-_GENERAL_FAILURES: Final = {Code.PROMETHEUS_NO_DATA, Code.METRIC_FAILING, Code.DATA_INCOMPLETE}
+_GENERAL_FAILURES: Final = {Code.PROMETHEUS_NO_RULE, Code.PROMETHEUS_NO_DATA, Code.METRIC_FAILING, Code.DATA_INCOMPLETE}
 """The findings that only state that a metric has no value. A review that found the cause replaces them."""
 
 DERIVE: Final = "derive a replacement and see its effect; without --dry-run, the command changes the HPA"
 DERIVE_UNINSTALLED: Final = "derive a replacement and see its effect; only hpa-controller can apply it"
-_NO_PROBE: Final = QueryProbe()
 
 
 def check_query_annotation(hpa: Autoscaler, manifest: Mapping[str, Any]) -> Iterator[Finding]:
@@ -86,10 +84,14 @@ def check_readings(sync: DecidedSync) -> Iterator[Finding]:
 
 def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
     """Yield the findings for the metric at `index`, which must have a reading."""
+    name = metric_name(inputs.autoscaler.metrics[index])
+    return (replace(finding, metric=name) for finding in _check_queries(inputs, index))
+
+
+def _check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
     metric = inputs.autoscaler.metrics[index]
     reading = inputs.observation.readings[index]
-    is_probed = any(trace.probe and trace.probe.unmatched for trace in reading.queries)
-    if isinstance(reading, ReadFailure) and reading.lookup_error and not is_probed:
+    if isinstance(reading, ReadFailure) and reading.lookup_error:
         is_unavailable = reading.kind == "unavailable"
         remedy = _CHECK_CONNECTION if is_unavailable else ""
         # With a fallback source, the metric may never have been meant to come from Prometheus.
@@ -106,28 +108,20 @@ def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
     is_usage = bool(resource_name(metric)) and len(reading.queries) > 1
     for trace, resource in zip(reading.queries, ("CPU", "memory"), strict=False):
         query = f"the query for {resource if is_usage else metric_name(metric)} in {describe_source(trace)}"
-        probe = trace.probe or _NO_PROBE
         if matchers := trace.ignored.get("selector"):
             yield replace(report_ignored_selector(query, matchers), needs_review=True)
         if trace.colliding:
             used, *others = trace.colliding
             text = f"{query} reads the series {used}, but {' and '.join(others)} would have the same metric name"
             yield Finding(Code.PROMETHEUS_DOUBTFUL, text, "give each series its own metric name in a rule", "advice")
-        if probe.error:
-            text = f"the series behind {query} were not examined: {probe.error}"
-            yield Finding(Code.PROMETHEUS_NOT_EXAMINED, text, "try again, or test the query in Prometheus", "advice")
         if trace.series_count is None:
             yield from _check_failure(query, trace, reading)
         elif trace.series_count == 0:
-            yield _report_empty(query, metric, trace, inputs)
+            yield _report_empty(query, inputs)
         else:
             yield from _check_non_finite(query, trace, inputs, index)
             yield from _check_missing_pods(query, trace, inputs, reading)
-            if probe.unmatched:
-                text = f"{query} returns its fallback value{_describe_empty(metric, probe)}"
-                text += "; this is expected while the workload is idle"
-                yield Finding(Code.PROMETHEUS_DOUBTFUL, text, "", "advice", needs_review=True)
-            elif not trace.ignored.get("selector") and is_averaged_twice(inputs, index):
+            if not trace.ignored.get("selector") and is_averaged_twice(inputs, index):
                 text = f"{query} returns an average or a ratio, which its AverageValue target divides by the replicas"
                 text += " again; this is right only if it averages copies of one total"
                 yield Finding(Code.PROMETHEUS_DOUBTFUL, text, "", "advice", needs_review=True)
@@ -175,45 +169,12 @@ def _check_failure(query: str, trace: QueryTrace, reading: Reading) -> Iterator[
         yield Finding(Code.PROMETHEUS_UNAVAILABLE, reading.message, _CHECK_CONNECTION)
 
 
-def _report_empty(query: str, metric: MetricSpec, trace: QueryTrace, inputs: SyncInputs) -> Finding:
-    probe = trace.probe or _NO_PROBE
+def _report_empty(query: str, inputs: SyncInputs) -> Finding:
     scale = inputs.observation.scale
-    code = Code.PROMETHEUS_NO_DATA
     text = f"{query} returned no data"
-    if probe.is_undiscovered:
-        code = Code.PROMETHEUS_NO_RULE
-        text = f"{describe_source(trace)} does not provide {metric_name(metric)}"
-    text += _describe_empty(metric, probe)
     if isinstance(scale, Scale) and scale.replicas > inputs.autoscaler.replicas_min:
         text += "; scale-down is blocked while a metric is missing"
-    return Finding(code, text, "", needs_review=not resource_name(metric))
-
-
-def _describe_empty(metric: MetricSpec, probe: QueryProbe) -> str:
-    """Return the reason for an empty result with its evidence, as the end of a sentence, or "" if it is unknown."""
-    role, matcher = probe.unmatched or ("", "")
-    reasons = {
-        "series": f"because {probe.series} has no current samples",
-        "namespace": f"because the series exists only outside the HPA's namespace, and {matcher} was added",
-        "objects": "because no series in the namespace matches "
-        + ("the target's pods" if isinstance(metric, PodsMetric) else matcher),
-        "selector": f"because no series matches the metric's selector ({matcher})",
-        "fixed": f"because no series matches {matcher}",
-        "range": f"because the range {matcher} holds too few samples; it returns data with [5m]",
-        "expression": f"although {probe.series or 'each selector'} has matching samples",
-    }
-    reason = reasons.get(role, "")
-    if role == "namespace" and probe.labels and not any("namespace" in label for label in probe.labels):
-        reason = f"because the series has no namespace label, and {matcher} was added"
-    if probe.relabeled:
-        reason = "because " + ", and ".join(
-            f"the {resource} is in the label {new}, but the rule maps {'no label' if old == UNMAPPED else old}"
-            for resource, (old, new) in probe.relabeled.items()
-        )
-    elif UNMAPPED in matcher:
-        reason = f"because it maps no label to the {'namespace' if role == 'namespace' else 'described resource'}"
-    labels = ", ".join(f"{label}={quote_string(value) if value else '…'}" for label, value in probe.labels.items())
-    return f" {reason}{labels and f'; an existing series is {probe.series}{{{labels}}}'}" if reason else ""
+    return Finding(Code.PROMETHEUS_NO_DATA, text, "", needs_review=True)
 
 
 def _check_non_finite(query: str, trace: QueryTrace, inputs: SyncInputs, index: int) -> Iterator[Finding]:
@@ -273,38 +234,44 @@ def _propose(inputs: SyncInputs, index: int) -> int | None:
 def apply_reviews(findings: Sequence[Finding], reviews: Mapping[str, Review]) -> list[Finding]:
     """Add the findings of the reviews to those of the syncs. A review knows more about a fault that both report."""
     result = [replace(item, needs_review=False) for item in findings if item.about not in reviews]
-    for key, whole_review in reviews.items():
-        own = [item for item in findings if item.about == key]
-        review = _drop_consequences(whole_review, own)
-        result += (_complete(item, review) for item in own if not _is_replaced(item, review))
-        result += (replace(item, about=key, link=item.code.link) for item in review.findings)
+    for key, review in reviews.items():
+        merged = apply_review([item for item in findings if item.about == key], review)
+        result += (replace(item, about=key, link=item.link or item.code.link) for item in merged)
     return result
 
 
-def _drop_consequences(review: Review, findings: Sequence[Finding]) -> Review:
-    """Drop the review's report of an empty result if a sync found the rule that causes it."""
-    if not any(item.code is Code.PROMETHEUS_NO_RULE for item in findings):
-        return review
-    return replace(review, findings=[item for item in review.findings if item.code is not Code.PROMETHEUS_NO_DATA])
+def apply_review(findings: Sequence[Finding], review: Review) -> list[Finding]:
+    """Merge the findings about one HPA with its review. Only a problem can replace a problem."""
+    known = {(item.code, item.metric) for item in findings}
+    added = [item for item in review.observed if (item.code, item.metric) not in known]
+    kept = [_complete(item, review) for item in (*findings, *added) if not _is_replaced(item, review)]
+    return [*kept, *review.findings]
 
 
 def _is_replaced(finding: Finding, review: Review) -> bool:
-    if finding.code is Code.PROMETHEUS_DOUBTFUL:  # The review tells an idle workload from a fault.
+    if finding.code is Code.PROMETHEUS_DOUBTFUL and finding.severity == "advice":  # The review settles a doubt.
         return finding.needs_review and not review.skipped
-    if finding.code is Code.FAR_FROM_TARGET:  # The symptom of a wrong value. Its fix would add more replicas.
-        return any(item.code.inflates for item in review.findings)
-    has_cause = any(item.code.link == "metric" and item.severity == "problem" for item in review.findings)
+
+    others = [
+        item
+        for item in review.findings
+        if finding.metric in ("", item.metric) and item.severity in ("problem", finding.severity)
+    ]
+    if finding.code is Code.FAR_FROM_TARGET:  # The symptom of a wrong value.
+        return any(item.code.inflates for item in others)
+    has_cause = any(item.code.link == "metric" and item.severity == "problem" for item in others)
     if has_cause and finding.code in _GENERAL_FAILURES:
         return True
-    return any(item.code is finding.code for item in review.findings)
+    return any(item.code is finding.code for item in others)
 
 
 def _complete(finding: Finding, review: Review) -> Finding:
-    """Give a sync's finding the command of the review, if it is clear which metric both mean."""
-    is_open = finding.needs_review or (finding.code in _NO_VALUE and not finding.snippet)
+    """Give a sync's finding the command of the review, or withdraw a fix that the review speaks against."""
+    if finding.code is Code.FAR_FROM_TARGET and any(item.code.inflates for item in review.findings):
+        return replace(finding, remedy="", snippet="")
+
+    command = review.commands.get(finding.metric) if finding.needs_review else None
     finding = replace(finding, needs_review=False)
-    has_printed_command = any(item.snippet for item in review.findings)
-    command = review.commands[0] if len(review.commands) == 1 else None
-    if is_open and command is not None and not has_printed_command:
-        return replace(finding, remedy=DERIVE if review.is_installed else DERIVE_UNINSTALLED, snippet=(command,))
-    return finding
+    if command is None or any(item.snippet == (command,) for item in review.findings):
+        return finding
+    return replace(finding, remedy=DERIVE if review.is_installed else DERIVE_UNINSTALLED, snippet=(command,))

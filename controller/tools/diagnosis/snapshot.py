@@ -236,14 +236,16 @@ class Review(msgspec.Struct):
     """The resolver's results for the Prometheus metrics of an HPA.
 
     Attributes:
-        commands: For each metric that lacks a value or a pod, the command that derives it again, or None.
+        observed: What the results of the queries show by themselves, as in a sync of hpa-controller.
+        commands: For each metric that lacks a value or a pod, the command that derives it again, by name.
         queries: What each metric reads.
         skipped: The reason that the metrics were not reviewed, or "".
         is_installed: Whether hpa-controller is known to run, so that the commands can change the HPA.
     """
 
     findings: list[Finding] = []
-    commands: list[Command | None] = []
+    observed: list[Finding] = []
+    commands: dict[str, Command] = {}
     queries: list[str] = []
     skipped: str = ""
     is_installed: bool = True

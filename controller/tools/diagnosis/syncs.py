@@ -13,7 +13,7 @@ from controller.algorithm.details import PerPodDetails, SingleValueDetails
 from controller.algorithm.replica_calculator.pods import list_containers_and_sidecars
 from controller.algorithm.result import Path, Proposal
 from controller.api.gates import RULES_SINCE
-from controller.api.observed import Pod, PodRequests, QueryProbe, QueryTrace, ResourceReading, Sample
+from controller.api.observed import Pod, PodRequests, QueryTrace, ResourceReading, Sample
 from controller.api.spec import (
     ContainerResourceMetric,
     ExternalMetric,
@@ -374,29 +374,23 @@ def _check_negative(sync: DecidedSync, index: int, result: Proposal) -> Iterator
 def _check_duplicates(sync: DecidedSync, index: int) -> Iterator[Finding]:
     metric = sync.hpa.metrics[index]
     reading = sync.inputs.observation.readings[index]
-    name = metric_name(metric)
-    traces = reading.queries
-    duplicate = None
-    if isinstance(reading, ResourceReading):
-        traces = traces[-1:] if resource_name(metric) == "memory" else traces
-        containers = (
-            {entry.name for entry in item.containers if entry.usage_milli.get(resource_name(metric))}
-            for item in reading.items
-        )
-        if isinstance(metric, ResourceMetric) and any({""} < names - {"POD"} for names in containers):
-            duplicate = "container", 'container!=""'
-    probe = (traces[0].probe if traces else None) or QueryProbe()
-    if (duplicate := duplicate or probe.duplicate) is None:
+    if not (isinstance(metric, ResourceMetric) and isinstance(reading, ResourceReading)):
         return
-    label, matcher = duplicate
-    source = f"the query for {name} in {describe_source(traces[0])}" if traces else f"the source of {name}"
-    text = f"{source} adds up copies of {probe.series} that differ in the label {label}, so it counts the load twice"
-    if label == "container":
-        text = f'{source} adds each pod\'s total (container "", which is not in the pod) to its containers'
-        text += ", so it counts the usage twice"
-    remedy = f"add {matcher} to the query" if label == "container" and resource_name(metric) else ""
-    code = Code.METRIC_COUNTED_TWICE if resource_name(metric) else Code.PROMETHEUS_WRONG_VALUE
-    yield Finding(code, text, remedy, needs_review=not remedy)
+
+    containers = (
+        {entry.name for entry in item.containers if entry.usage_milli.get(metric.name)} for item in reading.items
+    )
+    if any({""} < names - {"POD"} for names in containers):
+        name = metric_name(metric)
+        traces = reading.queries[-1:] if metric.name == "memory" else reading.queries
+        source = f"the query for {name} in {describe_source(traces[0])}" if traces else f"the source of {name}"
+        yield report_pod_total(source)
+
+
+def report_pod_total(source: str) -> Finding:
+    """Report that the source with this description adds cAdvisor's total for a pod to the pod's containers."""
+    text = f'{source} adds each pod\'s total (container "", which is not in the pod) to its containers'
+    return Finding(Code.METRIC_COUNTED_TWICE, f"{text}, so it counts the usage twice", 'add container!="" to the query')
 
 
 def _check_counter(
@@ -405,21 +399,16 @@ def _check_counter(
     name = metric_name(sync.hpa.metrics[index])
     reading = sync.inputs.observation.readings[index]
     trace = reading.queries[0] if reading.queries else QueryTrace("")
-    probe = trace.probe or QueryProbe()
-    if _USES_NO_TOTAL.search(re.sub(r"\{.*?\}", "", trace.promql)) or probe.series_type == "gauge":
+    if _USES_NO_TOTAL.search(re.sub(r"\{.*?\}", "", trace.promql)):
         return
-    is_declared = probe.series_type == "counter"
     # A gauge also grows for a while as load rises, so a guess needs a metric that has already run past the maximum.
-    if is_declared:
-        evidence = "Prometheus knows it as a counter"
-    elif is_beyond_max and _has_only_grown([_get_values(past, index) for past in history]):
-        evidence = f"it has only grown for {format_duration(sync.at_ns - history[0].at_ns)}, as a counter does"
-    else:
+    if not (is_beyond_max and _has_only_grown([_get_values(past, index) for past in history])):
         return
-    series = probe.series or name
-    if reading.queries:
-        text = f"the query for {name} in {describe_source(trace)} reads {series} without rate(), and {evidence}"
-        yield Finding(Code.PROMETHEUS_WRONG_VALUE, text, "", is_inferred=not is_declared, needs_review=True)
+
+    evidence = f"it has only grown for {format_duration(sync.at_ns - history[0].at_ns)}, as a counter does"
+    if reading.queries:  # The review knows the type of the series.
+        text = f"the query for {name} in {describe_source(trace)} has no rate(), and {evidence}"
+        yield Finding(Code.PROMETHEUS_DOUBTFUL, text, "", "advice", is_inferred=True, needs_review=True, metric=name)
     else:  # The source's query is unknown, and a backlog that the pods cannot keep up with looks the same.
         advice = (
             "if it is a counter, scale on its rate; if it is a backlog that the pods cannot drain, raise maxReplicas"

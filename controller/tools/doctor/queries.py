@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Proposal
@@ -28,12 +29,12 @@ from controller.api.spec import (
 )
 from controller.kube.rest.client import RestClient
 from controller.metrics.prometheus.configured import ConfiguredQueries
-from controller.metrics.prometheus.matchers import Matchers, QueryError
+from controller.metrics.prometheus.matchers import QueryError
 from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.selectors import Matcher, parse_series_selector
 from controller.metrics.prometheus.responses import PrometheusError
-from controller.metrics.prometheus.rules import AdapterRules
-from controller.metrics.prometheus.scope import UNRESTRICTED
+from controller.metrics.prometheus.rules import AdapterRules, DiscoveryRule
+from controller.tools.client.rules import check_syntax, render_example
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, Severity, format_resource_type
 from controller.tools.diagnosis.holds import REPAIR_TARGET
@@ -45,12 +46,13 @@ from controller.tools.diagnosis.prometheus import (
     report_unguarded,
 )
 from controller.tools.diagnosis.snapshot import Review
-from controller.tools.doctor.emptiness import Cause, EmptinessExplainer
-from controller.tools.formatting import format_names, format_replicas
+from controller.tools.doctor.rules import explain_unlisted, find_rule, map_labels, review_usage
+from controller.tools.doctor.targets import TargetInspector
+from controller.tools.formatting import describe_source, format_names, format_replicas, metric_name, resource_name
 from controller.tools.guards import find_guards
-from controller.tools.introspection.probe import guess_series
 from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver.combination import list_parts
+from controller.tools.resolver.emptiness import Cause, check_range, explain_empty, find_absent, list_down
 from controller.tools.resolver.manifests import NamedMetric
 from controller.tools.resolver.model import Overrides, Plan, UnresolvedError, WorkloadFacts
 from controller.tools.resolver.ownership import NAMESPACE_LABEL
@@ -92,10 +94,28 @@ async def review_hpa(
     Raises:
         PrometheusError: Prometheus failed.
     """
-    review = Review(is_installed=inputs.is_installed)
+    return await review_sync(inputs, hpa, workload, await read_metrics(inputs, hpa, workload), triggers)
+
+
+async def read_metrics(inputs: ReviewInputs, hpa: HorizontalPodAutoscaler, workload: WorkloadFacts) -> SyncInputs:
+    """Read every metric of an HPA with the controller's clients."""
     runner = TrialRunner(inputs.resolver, inputs.client, workload)
     autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec)
-    sync = await runner.read(autoscaler, get_queries(hpa.metadata), configured=inputs.configured, rules=inputs.rules)
+    return await runner.read(autoscaler, get_queries(hpa.metadata), configured=inputs.configured, rules=inputs.rules)
+
+
+async def review_sync(
+    inputs: ReviewInputs,
+    hpa: HorizontalPodAutoscaler,
+    workload: WorkloadFacts,
+    sync: SyncInputs,
+    triggers: Mapping[str, str],
+) -> Review:
+    """Like `review_hpa`, for the result of `read_metrics`."""
+    review = Review(is_installed=inputs.is_installed)
+    with suppress(PromqlError):  # A rule may use an extension of PromQL.
+        review.findings += await _review_resource_rules(inputs, workload, sync)
+
     readings = sync.observation.readings
     evaluation = sync.decide().evaluation
     guarded_names = find_guards(hpa.spec.metrics)
@@ -110,27 +130,34 @@ async def review_hpa(
             if name in triggers:
                 await reviewer.review_trigger(triggers[name])
             elif readings[index].queries:
+                review.observed += check_queries(sync, index)
                 result = evaluation.results[index] if evaluation else None
                 await reviewer.review_reading(
                     readings[index], result.replicas if isinstance(result, Proposal) else None
                 )
             elif isinstance(readings[index], ReadFailure) and not _has_status(hpa, metric):
-                review.commands.append(await reviewer.derive_unknown())
-                if inputs.rules and not inputs.is_installed:  # Otherwise, the controller has examined its rules.
-                    review.findings += _explain_unlisted(await runner.probe(sync, inputs.rules), index)
+                await reviewer.review_unlisted()
         except (PromqlError, QueryError, SelectorError) as error:  # The query may use an extension of PromQL.
             review.skipped = f"the query for {name} was not examined: {error}"
     return review
 
 
-def _explain_unlisted(probed: SyncInputs, index: int) -> list[Finding]:
-    """Report why the rule that has a metric's name does not provide it. Without such a rule, report nothing."""
-    traces = probed.observation.readings[index].queries
-    if not any(trace.probe and trace.probe.unmatched for trace in traces):
-        return []
-
-    remedy = "correct the rule or the series, and then check again: the rule's metricsQuery was not examined"
-    return [Finding(item.code, item.text, remedy) for item in check_queries(probed, index)]
+async def _review_resource_rules(inputs: ReviewInputs, workload: WorkloadFacts, sync: SyncInputs) -> list[Finding]:
+    usage = inputs.rules.usage if inputs.rules else None
+    findings = []
+    for metric, reading in zip(sync.autoscaler.metrics, sync.observation.readings, strict=True):
+        if usage is None or not resource_name(metric):
+            continue
+        own = usage.memory if resource_name(metric) == "memory" else usage.cpu
+        for trace in reading.queries:
+            rule = usage.cpu if trace.rule_line == usage.cpu.line else usage.memory
+            is_own = rule is own or len(reading.queries) == 1
+            # Usage needs a result from both rules, but only the metric's own rule can distort it.
+            if trace.series_count == 0 or (trace.series_count and is_own):
+                mapping = await map_labels(inputs.client, rule, metric, workload)
+                if finding := await review_usage(inputs.resolver, workload, trace, mapping):
+                    findings.append(replace(finding, metric=metric_name(metric)))
+    return findings
 
 
 def _has_status(hpa: HorizontalPodAutoscaler, metric: NamedMetric) -> bool:
@@ -155,13 +182,16 @@ class _MetricReviewer:
             workload = msgspec.structs.replace(workload, services=(*workload.services, metric.described.name))
         self._inputs = inputs
         self._resolver = inputs.resolver
-        self._explainer = EmptinessExplainer(inputs.resolver, workload)
+        self._targets = TargetInspector(inputs.resolver, workload)
         self._hpa = hpa
         self._workload = workload
         self._metric = metric
         self._name = metric.metric.name
         self._review = review
         self._guard = guard
+        rules = inputs.rules or AdapterRules()
+        self._rules = rules.external if isinstance(metric, ExternalMetric) else rules.custom
+        self._rule: DiscoveryRule | None = None
         self._is_trigger = False
         self._ignored: list[Matcher] = []
         self._commands: dict[QueryShape, Command | None] = {}
@@ -190,7 +220,7 @@ class _MetricReviewer:
             self._add(Code.PROMETHEUS_NAN, f"{subject} returns NaN or infinity", remedy)
         elif not result:
             subject += " returns no data, which KEDA reads as 0 by default"
-            await self._report_cause(subject, await self._explainer.explain_empty(shape), shape)
+            await self._report_cause(subject, await self._explain_empty(shape), shape)
         else:
             await self._review_value(query, shape)
 
@@ -199,8 +229,12 @@ class _MetricReviewer:
         trace = reading.queries[0]
         if trace.series_count is None and not trace.is_invalid and isinstance(reading, ReadFailure):
             raise PrometheusError(reading.message)
+
+        self._rule = next((rule for rule in self._rules if rule.line == trace.rule_line), None)
         if trace.is_invalid and isinstance(reading, ReadFailure):
             self._add(Code.PROMETHEUS_INVALID_QUERY, reading.message, f"correct the query for {self._name}")
+            if self._rule is not None and self._rule.series_name:
+                await self._report_unlisted(self._rule, self._rule.series_name, None)
             return
 
         shape = QueryShape(trace.promql)
@@ -215,7 +249,7 @@ class _MetricReviewer:
         values = get_values_milli(reading, self._metric)
         lacks_pod = isinstance(self._metric, PodsMetric) and any(pod.name not in values for pod in self._workload.pods)
         if lacks_pod or not values:
-            self._review.commands.append(await self._build_command(shape))
+            self._offer(await self._build_command(shape))
 
         if values:
             check = await self._review_value(trace.promql, shape)
@@ -226,16 +260,35 @@ class _MetricReviewer:
             finding = report_unguarded(self._name)
             await self._add_with_command(finding.code, finding.text, shape, finding.remedy, "advice")
 
-    async def derive_unknown(self) -> Command | None:
-        """Look for the series of a failing metric that no query was sent for, and return the command that uses it."""
-        rules = self._inputs.rules or AdapterRules()
-        stem = self._name.removesuffix("_per_second")
-        guesses = list(guess_series((*rules.custom, *rules.external), self._name))
-        for rule, series in guesses:
-            query = Matchers(UNRESTRICTED, self._metric.metric.parse_selector()).render(rule.template, series, ["pod"])
-            if not QueryShape(query.text).keeps_unit:
-                return None  # The HPA's target has the unit of the rule's result.
-        names = [series for _, series in guesses]
+    async def review_unlisted(self) -> None:
+        """Review a failing metric that no query was sent for."""
+        found = await find_rule(self._resolver, self._rules, self._name)
+        if found is None:
+            stem = self._name.removesuffix("_per_second")
+            self._offer(await self._derive_from(self._name, f"{stem}_total", stem))
+            return
+
+        rule, series = found
+        command = None
+        with suppress(PromqlError, QueryError):
+            if QueryShape(render_example(rule)).keeps_unit:  # The HPA's target has the unit of the rule's result.
+                command = await self._derive_from(series)
+        await self._report_unlisted(rule, series, command)
+        if problem := await check_syntax(self._resolver.server, rule):
+            self._add(Code.PROMETHEUS_INVALID_QUERY, problem, "correct the rule")
+
+    async def _report_unlisted(self, rule: DiscoveryRule, series: str, command: Command | None) -> None:
+        mapping = await map_labels(self._inputs.client, rule, self._metric, self._workload)
+        if cause := await explain_unlisted(self._resolver, self._workload, rule, series, mapping):
+            text = f"the rule {rule.location} does not provide {self._name}: {cause.text}"
+            self._add(Code.PROMETHEUS_NO_RULE, text, "correct the rule or the series", command=command)
+
+    async def _explain_empty(self, shape: QueryShape) -> Cause:
+        mapping = await map_labels(self._inputs.client, self._rule, self._metric, self._workload) if self._rule else []
+        return await explain_empty(self._resolver, self._workload, shape, mapping)
+
+    async def _derive_from(self, *names: str) -> Command | None:
+        """Return the command that derives the metric from the first of these series that has its selector's labels."""
         matchers = [
             Matcher(item.key, "=", item.values[0])
             for item in self._metric.metric.parse_selector().requirements
@@ -243,20 +296,21 @@ class _MetricReviewer:
         ]
         if len(matchers) < len(self._metric.metric.parse_selector().requirements):
             return None  # A selector without them would change the meaning.
-        for name in dict.fromkeys((*names, self._name, f"{stem}_total", stem)):
-            if await self._resolver.exists(MetricSelector(name)):
-                return self._format_command(f"--metric={MetricSelector(name, tuple(matchers))}")
+        for name in dict.fromkeys(names):
+            selector = MetricSelector(name, tuple(matchers))
+            if await self._resolver.exists(selector):
+                return self._format_command(f"--metric={selector}")
         return None
 
     async def _review_missing(self, reading: Reading, shape: QueryShape) -> None:
-        subject = f"the query for {self._name}"
+        subject = f"the query for {self._name} in {describe_source(reading.queries[0])}"
         if isinstance(reading, ReadFailure) and reading.queries[0].series_count:
             await self._add_with_command(Code.PROMETHEUS_NO_DATA, reading.message, shape, "correct the query")
             return
         if isinstance(self._metric, PodsMetric) and (text := await self._explain_other_pods(shape)):
             await self._add_with_command(Code.PROMETHEUS_NO_DATA, f"{subject} {text}", shape)
             return
-        cause = await self._explain_guard() or await self._explainer.explain_empty(shape)
+        cause = await self._explain_guard() or await self._explain_empty(shape)
         await self._report_cause(f"{subject} returns no data", cause, shape)
 
     async def _explain_other_pods(self, shape: QueryShape) -> str:
@@ -282,12 +336,12 @@ class _MetricReviewer:
     async def _review_value(self, query: str, shape: QueryShape) -> QueryCheck:
         """Review a query that has a value."""
         subject = f"the query for {self._name}"
-        absent = await self._explainer.find_absent(shape) if shape.has_fallback else []
+        absent = await find_absent(self._resolver, shape) if shape.has_fallback else []
         if absent and len(absent) == len(shape.main_uses):
             await self._review_fallback(subject, shape)
             return QueryCheck(shape)
         for use in shape.main_uses[:USES_MAX] if shape.has_fallback else ():
-            if use.is_rate and (cause := await self._explainer.check_range(use)):
+            if use.is_rate and (cause := await check_range(self._resolver, use)):
                 await self._report_cause(f"{subject} returns only its fallback", cause, shape)
                 return QueryCheck(shape)
 
@@ -312,7 +366,7 @@ class _MetricReviewer:
             self._review.skipped = f"the series of {self._name} were not examined: only the part after `or` has any"
             return
         use = shape.main_uses[0]
-        cause = await self._explainer.explain_absent(use.selector)
+        cause = await self._explain_empty(shape)
         if not cause.is_idle:
             await self._report_cause(f"{subject} returns only its fallback", cause, shape)
         elif cause.is_of_own_pods and not use.is_rate and shape.has_unchecked_zero:
@@ -341,7 +395,7 @@ class _MetricReviewer:
         guard = self._guard
         if guard is None or not guard.queries or guard.queries[0].series_count != 0:
             return None
-        return await self._explainer.explain_guard(QueryShape(guard.queries[0].promql))
+        return await self._targets.explain_guard(QueryShape(guard.queries[0].promql))
 
     async def _check_targets(self, check: QueryCheck) -> None:
         """Report scrape targets whose share of the load is missing from the value."""
@@ -351,14 +405,14 @@ class _MetricReviewer:
         for _, plan in check.plans:
             if plan.targets is None or not plan.targets.is_exclusive:
                 continue
-            if down := self._explainer.list_down(plan.targets.up):
+            if down := list_down(self._workload, plan.targets.up):
                 self._report_down(plan, describe_targets(up.labels for up in down))
             elif plan.selection.owner_label and not isinstance(self._metric, PodsMetric):
-                if pods := await self._explainer.list_unscraped(plan.targets.up):
+                if pods := await self._targets.list_unscraped(plan.targets.up):
                     text = f"the pod {format_names(pods)} is not scraped, so {self._name} may be too low"
                     self._add(Code.PROMETHEUS_TARGET_DOWN, text, "correct the scrape configuration")
             elif not plan.selection.owner_label and not plan.replica_labels:
-                lost = await self._explainer.list_lost(MetricSelector("up", plan.targets.matchers))
+                lost = await self._targets.list_lost(MetricSelector("up", plan.targets.matchers))
                 if lost:
                     names = describe_targets(up.labels for up in lost)
                     text = f"{self._name} reads fewer targets than before: {names} left discovery"
@@ -398,11 +452,10 @@ class _MetricReviewer:
             self._add(Code.PROMETHEUS_WRONG_VALUE, text, f"set the trigger's metricType to {wanted}", severity)
             return
         command = await self._build_command(check.shape) if severity == "problem" else None
-        if command is None:
+        if command is None and not check.faults:
             written = get_queries(self._hpa.metadata).by_metric.get(self._name, query)
             command = self._format_command(f"--query={written.strip()}", f"--target-type={wanted}")
-        remedy = self._describe_command(f"set the target's type to {wanted}")
-        self._review.findings.append(Finding(Code.PROMETHEUS_WRONG_VALUE, text, remedy, severity, snippet=(command,)))
+        self._add(Code.PROMETHEUS_WRONG_VALUE, text, f"set the target's type to {wanted}", severity, command)
 
     async def _check_lag(self, check: QueryCheck, proposed: int | None) -> None:
         """Report a long range, but only while the derived query asks for another replica count."""
@@ -428,18 +481,24 @@ class _MetricReviewer:
                 text = f"{self._name} {outcome}, because its range of {window} lags behind the load"
                 await self._add_with_command(Code.PROMETHEUS_WRONG_VALUE, text, check.shape, severity="advice")
 
-    def _add(self, code: Code, text: str, remedy: str, severity: Severity = "problem") -> None:
-        self._review.findings.append(Finding(code, text, remedy, severity))
+    def _add(
+        self, code: Code, text: str, remedy: str, severity: Severity = "problem", command: Command | None = None
+    ) -> None:
+        finding = Finding(code, text, remedy, severity, metric=metric_name(self._metric))
+        if command is not None:
+            finding = replace(finding, remedy=self._describe_command(remedy), snippet=(command,))
+        self._review.findings.append(finding)
+
+    def _offer(self, command: Command | None) -> None:
+        """Offer a command for the findings that a sync has about this metric."""
+        if command is not None:
+            self._review.commands[metric_name(self._metric)] = command
 
     async def _add_with_command(
         self, code: Code, text: str, shape: QueryShape, remedy: str = "", severity: Severity = "problem"
     ) -> None:
         """Add a finding with the command that derives a replacement, or with `remedy` if there is no such command."""
-        command = await self._build_command(shape)
-        if command is None:
-            self._add(code, text, remedy, severity)
-            return
-        self._review.findings.append(Finding(code, text, self._describe_command(remedy), severity, snippet=(command,)))
+        self._add(code, text, remedy, severity, await self._build_command(shape))
 
     def _describe_command(self, remedy: str) -> str:
         """Introduce the command that derives a replacement. If it may be unable to apply it, `remedy` comes first."""
@@ -460,6 +519,8 @@ class _MetricReviewer:
             return None
         use = shape.main_uses[0]
         selector = await self._strip_places(use.selector.add(*self._ignored))
+        if not await self._resolver.exists(selector):
+            return None  # The command would repeat the fault.
         if shape.kind in ("extreme", "average") and not await self._is_sum_equivalent(shape, selector):
             return None
         return self._format_command(f"--metric={selector}")

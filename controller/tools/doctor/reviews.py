@@ -15,7 +15,7 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.kube.errors import ApiError
 from controller.metrics.options import ServerSettings
 from controller.metrics.prometheus.responses import PrometheusError
-from controller.metrics.prometheus.rules import RulesError, parse_rules
+from controller.metrics.prometheus.rules import AdapterRules, RulesError, parse_rules
 from controller.tools.client.options import ControllerLocation
 from controller.tools.client.prometheus import ClusterAccess, read_installation
 from controller.tools.diagnosis.ecosystem import KEDA
@@ -56,7 +56,10 @@ async def add_reviews(
     snapshot: Snapshot, cluster: ClusterAccess, location: ControllerLocation, server: ServerSettings | None, name: str
 ) -> Snapshot:
     """Review the HPAs whose metrics may come from Prometheus, or only the one called `name`. Failures become notes."""
-    hpas = [hpa for hpa in snapshot.hpas if name in ("", hpa.name) and _list_metric_names(hpa)]
+    may_use_resource_rules = snapshot.from_apis is not None and "resource" not in snapshot.from_apis
+    hpas = [hpa for hpa in snapshot.hpas if name in ("", hpa.name)]
+    if not may_use_resource_rules:
+        hpas = list(filter(_list_metric_names, hpas))
     if not hpas:
         return snapshot
     cluster = await read_installation(location, cluster.connection, cluster.client)
@@ -72,11 +75,16 @@ async def add_reviews(
     failing = {key for key, row in (snapshot.rows or {}).items() if row.error}
     hpas.sort(key=lambda hpa: hpa.key not in failing)
 
+    if server is not None:  # prometheus-adapter reads NaN as 0.
+        server = replace(server, nan_as_zero=sources.nan_as_zero if sources else bool(rules))
     run = _ReviewRun(cluster, triggers)
     problem = f"the limit is {REVIEWED_MAX} HPAs per run; check one namespace or HPA"
     try:
         async with asyncio.timeout(_TIMEOUT_S):
-            await run.review_all(hpas[:REVIEWED_MAX], server, rules)
+            parsed = parse_rules(rules, sources.rules_file if sources else _ADAPTER_FILE) if rules else None
+            if parsed is not None and not may_use_resource_rules:
+                parsed = replace(parsed, usage=None)
+            await run.review_all(hpas[:REVIEWED_MAX], server, parsed)
     except (CommandError, ApiError, RulesError, TimeoutError) as error:
         problem = str(error) or f"no result within {_TIMEOUT_S:g}s"
     for hpa in hpas:
@@ -104,18 +112,17 @@ class _ReviewRun:
         self.prometheus = ""
 
     async def review_all(
-        self, hpas: Sequence[HorizontalPodAutoscaler], server: ServerSettings | None, rules: str
+        self, hpas: Sequence[HorizontalPodAutoscaler], server: ServerSettings | None, rules: AdapterRules | None
     ) -> None:
-        """Review HPAs. Raise CommandError if Prometheus cannot be reached, or RulesError."""
+        """Review HPAs. Raise CommandError if Prometheus cannot be reached."""
         if not hpas:
             return
         cluster = self._cluster
         async with open_resolver(cluster, server, lambda _: None) as resolver:
             self.prometheus = resolver.url
             sources = cluster.sources
-            parsed = parse_rules(rules, "the rules" if sources else _ADAPTER_FILE) if rules else None
             configured = sources.queries if sources else {}
-            inputs = ReviewInputs(resolver, cluster.client, parsed, configured, is_installed=sources is not None)
+            inputs = ReviewInputs(resolver, cluster.client, rules, configured, is_installed=sources is not None)
             await asyncio.gather(*(self._review(inputs, hpa) for hpa in hpas))
 
     def skip(self, hpa: HorizontalPodAutoscaler, reason: str) -> Review:

@@ -64,12 +64,10 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
     readings = inputs.observation.readings
     reading = readings[index] if index < len(readings) else _NOT_READ
     left_out = _left_out(reading)
-    probed_s = [trace.probe.age_s for trace in reading.queries if trace.probe and trace.probe.age_s is not None]
     common = MetricExplanation(
         metric_name(metric),
         metric_type(metric),
         ages_s=sample_ages_s(reading, inputs.now.wall_ns),
-        present_age_s=max(probed_s, default=None),
         origin=reading.origin,
         queries=explain_queries(reading),
     )

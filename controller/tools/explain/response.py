@@ -43,7 +43,6 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
         pods_used: The number of ready pods with a sample. None for Object and External metrics.
         pods: The missing, unready and ignored pods.
         ages_s: The ages of the newest and oldest samples in seconds, or None without timestamps.
-        present_age_s: If the sync read no timestamps, the age of the oldest sample at the time of this request.
         origin: The metrics source: its name, `annotation` for an annotation query, or "" for a metrics API.
         remedy: A suggested fix for `error`, or "".
         queries: The Prometheus queries, if any.
@@ -66,7 +65,6 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
     origin: str = ""
     remedy: str = ""
     queries: tuple[QueryExplanation, ...] = ()
-    present_age_s: float | None = msgspec.field(default=None, name="presentSampleAgeSeconds")
     guards: str = ""
 
 

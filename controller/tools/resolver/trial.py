@@ -19,7 +19,7 @@ from controller.api.observed import Observation, ReadFailure, Reading
 from controller.api.spec import Autoscaler
 from controller.kube.discovery import Discovery
 from controller.kube.rest.client import RestClient
-from controller.metrics.options import PROMETHEUS
+from controller.metrics.options import FAMILIES, PROMETHEUS
 from controller.metrics.prometheus.configured import ConfiguredQueries
 from controller.metrics.prometheus.rules import AdapterRules
 from controller.metrics.registry import Dependencies, build_metrics_router
@@ -27,7 +27,6 @@ from controller.metrics.router import MetricsRouter
 from controller.reconciler.fetch import build_query
 from controller.telemetry.monitor import PrometheusMonitor
 from controller.tools.formatting import format_amount
-from controller.tools.introspection.probe import build_prober
 from controller.tools.resolver.definition import DerivedMetric
 from controller.tools.resolver.model import UnresolvedError, WorkloadFacts
 from controller.tools.resolver.resolver import Resolver
@@ -142,12 +141,6 @@ class TrialRunner:
         observation = Observation(workload.scale, pods=workload.pods, readings=tuple(readings))
         return SyncInputs(autoscaler, observation, History(recommendations=()), SystemClock().now())
 
-    async def probe(self, inputs: SyncInputs, rules: AdapterRules) -> SyncInputs:
-        """Return the result of `read` with the evidence that the controller collects for `explain`."""
-        async with self._open_router({}, rules) as router:
-            prober = build_prober(router)
-            return await prober.inspect(inputs) if prober else inputs
-
     @asynccontextmanager
     async def _open_router(
         self, configured: ConfiguredQueries, rules: AdapterRules | None
@@ -155,7 +148,7 @@ class TrialRunner:
         settings = replace(self._resolver.settings, query_annotations=True, sample_times=False, share_queries=False)
         if rules is not None:
             ahead_s = max(0, SystemClock().now().wall_ns / 1e9 - await self._resolver.get_now_s())
-            chains = dict.fromkeys(("custom", "external"), (PROMETHEUS,))
+            chains = dict.fromkeys(FAMILIES if rules.usage else ("custom", "external"), (PROMETHEUS,))
             settings = replace(settings, chains=chains, series_age_max_s=settings.series_age_max_s + ahead_s)
         dependencies = Dependencies(
             client=self._client,

@@ -1,4 +1,4 @@
-"""Every command names the scrape target that closes a guard, unless the target belongs to another namespace."""
+"""`doctor` names the scrape target that closes a guard. The other commands send no query."""
 
 import asyncio
 import json
@@ -59,18 +59,16 @@ def test_commands_name_the_failing_target(
     ]
     append = SeriesStore.append_scrape
     monkeypatch.setattr(SeriesStore, "append_scrape", lambda store, at_s, own: append(store, at_s, [*own, *added]))
-    named = f"scale-down is blocked because {fault}"
 
     async def main() -> None:
         async with start_lab(load_scenario(write_scenario(tmp_path / "scenario.yaml"))) as harness:
             await asyncio.sleep(70)
             explained = " ".join((await run(harness, "explain", "worker")).output.split())
-            assert f"Kept 3 replicas: {named}." in explained
-            assert explained.count("broker-1") == 1
-            assert [row["cause"] for row in (await run_json(harness, "top"))["rows"]] == [named]
+            assert f"Kept 3 replicas: {UNNAMED}." in explained
+            assert [row["cause"] for row in (await run_json(harness, "top"))["rows"]] == [UNNAMED]
             assert fault in json.dumps((await run_json(harness, "doctor"))["findings"])
-            assert named in json.dumps((await get_json(harness, "/api/hpas"))["findings"])
-            assert named in (await get_json(harness, "/api/hpas/default/worker"))["explanation"]["summary"]
+            assert UNNAMED in json.dumps((await get_json(harness, "/api/hpas"))["findings"])
+            assert UNNAMED in (await get_json(harness, "/api/hpas/default/worker"))["explanation"]["summary"]
 
             set_introspection_address(harness.lab.kubeconfig, "")
             assert [row["cause"] for row in (await run_json(harness, "top"))["rows"]] == [UNNAMED]

@@ -170,6 +170,7 @@ def test_doctor_reports_hpas_that_can_never_scale(monkeypatch: pytest.MonkeyPatc
                     "container",
                     "decision",
                     "needsReview",
+                    "metric",
                 ]
                 assert (await run(harness, "doctor")).code == 1
                 assert "500 cores" in (await run(harness, "explain", "web")).output

@@ -9,6 +9,7 @@ import pytest
 
 from lab.scenario import load_scenario
 from tests.integration.lab.harness import Harness, start_lab
+from tests.integration.lab.test_commands_agree import get_json
 from tests.support.cli import run_cli
 from tests.support.fake_prometheus import fake_prometheus, sample
 from tests.support.lab.clock import run_in_virtual_time
@@ -26,7 +27,7 @@ async def run(harness: Harness, *arguments: str, is_verbatim: bool = False) -> s
     [
         (
             "query-never-shown",
-            "outside the HPA's namespace",
+            "returned no data",
             "--replace-metric=backlog --metric=backlog --dry-run",
             'sum(backlog{namespace="default"})',
         ),
@@ -100,21 +101,23 @@ def test_pods_without_series_are_reported_after_time_to_scrape() -> None:
     run_in_virtual_time(main)
 
 
-def test_explain_looks_up_the_sample_age_that_syncs_do_not_need() -> None:
+def test_explain_top_and_dashboard_send_no_query() -> None:
     case = CASES / "prometheus-nan-never-scales-down"
 
     async def main() -> None:
         async with fake_prometheus() as fake:
             fake.series = [{"__name__": "latency", "namespace": "default", "pod": "api-0"}]
-            fake.default = [sample("0.02", pod="api-0")]
             server = f"--prometheus-url={fake.url}", f"--prometheus-rules={case / 'rules.yaml'}"
             flags = *server, "--metrics-source=custom=prometheus"
             async with start_lab(load_scenario(case / "scenario.yaml"), *flags) as harness:
                 await asyncio.sleep(47)
-                assert not any("timestamp" in query for query in fake.queries)
-                selector = fake.queries[-1][fake.queries[-1].index("latency{") : fake.queries[-1].index("}") + 1]
-                fake.responses[f"min(timestamp({selector}))"] = [{"metric": {}, "value": [1000, "958"]}]
-                assert "the oldest sample is now 42 s old" in await run(harness, "explain", "api", "-v")
+                [query] = set(fake.queries)
+                explained = await run(harness, "explain", "api")
+                assert query in explained
+                assert "kubectl hpa doctor" in explained
+                await run(harness, "top")
+                await get_json(harness, "/api/hpas/default/api")
+                assert set(fake.queries) == {query}
 
     run_in_virtual_time(main)
 

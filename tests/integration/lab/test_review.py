@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from controller.algorithm.record import SyncInputs
 from controller.api.annotations import get_queries
 from controller.api.codec.watched import decode_watched_autoscaler
-from controller.api.observed import ReadFailure
+from controller.api.observed import QueryTrace, ReadFailure
 from controller.api.spec import Autoscaler, Reference
 from controller.kube.rest.client import RestClient
 from controller.metrics.options import ServerSettings, SourceSettings
@@ -20,13 +20,14 @@ from controller.metrics.prometheus.rules import parse_rules
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
-from controller.tools.diagnosis.prometheus import apply_reviews, check_queries
+from controller.tools.diagnosis.prometheus import apply_review, apply_reviews, check_queries
 from controller.tools.diagnosis.snapshot import Review
-from controller.tools.doctor.emptiness import EmptinessExplainer
 from controller.tools.doctor.queries import ReviewInputs, review_hpa
+from controller.tools.doctor.rules import review_usage
 from controller.tools.explain.report import explain_sync
 from controller.tools.explain.response import format_alternatives
 from controller.tools.query_shape import MetricSelector, QueryShape
+from controller.tools.resolver.emptiness import explain_empty
 from controller.tools.resolver.manifests import dump_yaml
 from controller.tools.resolver.model import Overrides, UnresolvedError, WorkloadFacts
 from controller.tools.resolver.resolver import Resolver
@@ -122,13 +123,13 @@ async def test_adapter_rule_that_lists_no_series_is_explained() -> None:
     _, review = await review_query(EXPORTER, query, series_query='depth{job="other"}', is_installed=False)
     [finding] = review.findings
     assert finding.code is Code.PROMETHEUS_NO_RULE
-    assert 'no series matches job="other"' in finding.text
+    assert 'no series of depth has job="other"' in finding.text
 
 
 @pytest.mark.parametrize("labels", [{}, {"instance": "exporter"}])
 async def test_vanished_series_without_an_instance_may_be_recorded(labels: dict[str, str]) -> None:
     async with open_resolver([(labels, 5)], silence_s=600) as (resolver, _):
-        cause = await EmptinessExplainer(resolver, WORKLOAD).explain_absent(MetricSelector("depth"))
+        cause = await explain_empty(resolver, WORKLOAD, QueryShape("depth"))
     assert ("recording rule" in cause.text) == (not labels)
 
 
@@ -172,7 +173,7 @@ async def test_explain_does_not_call_an_average_a_total(operation: str, name: st
 
 async def test_healthy_metric_offers_no_command_for_the_findings_of_others() -> None:
     _, review = await review_query(EXPORTER, "sum(depth{<<.LabelMatchers>>})")
-    assert (review.findings, review.commands) == ([], [])
+    assert (review.findings, review.commands) == ([], {})
 
 
 def test_failed_lookup_of_a_rule_is_no_missing_rule() -> None:
@@ -201,3 +202,56 @@ async def test_hostile_label_values_survive_the_choices_of_create_and_its_query(
             metric = await resolver.resolve(WORKLOAD, use.selector, Overrides())
             [use] = QueryShape(yaml.safe_load(dump_yaml(metric.queries))[metric.name]).uses
             assert Matcher("queue", "=", value) in use.selector.matchers
+
+
+@pytest.mark.parametrize(
+    ("labels", "query", "cause"),
+    [
+        ({"namespace": "a", "exported_namespace": "shop"}, "", "namespace is in the label exported_namespace"),
+        ({"namespace": "a", "job": "shop"}, "", "it holds a instead of shop"),
+        ({"queue": "post"}, "", 'the label queue holds "post"'),
+        ({}, " > 99", "a comparison"),
+        ({}, " and on () lost", "no series named lost"),
+    ],
+)
+async def test_empty_result_names_its_cause(labels: dict[str, str], query: str, cause: str) -> None:
+    _, review = await review_query([({"queue": "mail", **labels}, 5)], "sum(depth{<<.LabelMatchers>>})" + query)
+    [finding] = apply_review([], review)
+    assert cause in finding.text
+
+
+async def test_command_does_not_repeat_the_matcher_that_matches_nothing() -> None:
+    _, review = await review_query([({"queue": "post"}, 5)], "sum(depth{<<.LabelMatchers>>})")
+    assert [item.snippet for item in apply_review([], review)] == [""]
+
+
+@pytest.mark.parametrize("series_query", ["depth", 'depth{job="other"}'])
+async def test_invalid_query_does_not_hide_a_wrong_mapping(series_query: str) -> None:
+    query = "sum(depth{<<.LabelMatchers>>}) by"
+    _, review = await review_query([({"namespace": "store"}, 5)], query, series_query=series_query, is_installed=False)
+    problems = {item.code: item.text for item in apply_review([], review) if item.severity == "problem"}
+    assert "the rule at line 1" in problems[Code.PROMETHEUS_INVALID_QUERY]
+    assert "it holds store instead of shop" in problems[Code.PROMETHEUS_NO_RULE]
+    assert not review.skipped
+
+
+@pytest.mark.parametrize(
+    ("other", "fault"),
+    [({"job": "b"}, "differ in the label job"), ({"container": ""}, "total"), ({"container": "proxy"}, "")],
+)
+async def test_resource_rule_that_counts_twice_is_reported(other: dict[str, str], fault: str) -> None:
+    labels = {"pod": "web-0", "container": "app", "instance": "node"}
+    async with open_resolver([(labels, 5), (labels | other, 5)]) as (resolver, _):
+        finding = await review_usage(resolver, WORKLOAD, QueryTrace("sum by (pod) (depth)", 1, 1), [])
+    assert fault in finding.text if finding else not fault
+    assert bool(finding) == bool(fault)
+
+
+CODES = (Code.FAR_FROM_TARGET, Code.PROMETHEUS_WRONG_VALUE, Code.PROMETHEUS_NO_DATA, Code.PROMETHEUS_DOUBTFUL)
+
+
+@pytest.mark.parametrize("code", CODES)
+@pytest.mark.parametrize("other", CODES)
+def test_warning_of_a_review_never_replaces_a_problem(code: Code, other: Code) -> None:
+    merged = apply_review([Finding(code, "", "", needs_review=True)], Review([Finding(other, "", "", "advice")]))
+    assert [item.severity for item in merged] == ["problem", "advice"]

@@ -9,7 +9,7 @@ It also notes when another client has changed the replicas.
 
 import sys
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator
 from itertools import accumulate, chain, islice
 from operator import itemgetter
 from typing import Final
@@ -39,10 +39,6 @@ _BLOCK_BYTES: Final = 64 * 1024
 _OLDER_MAX: Final = 10
 _MEASURED_PODS: Final = 100
 """The number of pods that are measured at a time. Because pods are limited in size, this many always fit."""
-
-
-Inspect = Callable[[SyncInputs], Awaitable[SyncInputs]]
-"""Adds evidence from the metrics sources to the inputs of a sync."""
 
 
 class LoggedSync(msgspec.Struct, frozen=True, array_like=True):
@@ -97,8 +93,7 @@ class _Block(msgspec.Struct, frozen=True):
 class SyncLog:
     """Sync observer and HPA event handler that keeps the recent and the notable syncs within `capacity_bytes`."""
 
-    def __init__(self, *, capacity_bytes: int = CAPACITY_BYTES, inspect: Inspect | None = None) -> None:
-        self._inspect = inspect
+    def __init__(self, *, capacity_bytes: int = CAPACITY_BYTES) -> None:
         self._capacity_bytes = capacity_bytes
         self._blocks: deque[_Block] = deque()
         self._pending: list[tuple[str, bytes]] = []
@@ -188,14 +183,6 @@ class SyncLog:
             if not missing:
                 break
         return found
-
-    async def add_evidence(self, sync: CompressedSync) -> CompressedSync:
-        """Return a copy of an HPA's latest sync with evidence from its metrics sources, which may query Prometheus."""
-        if self._inspect is None:
-            return sync
-        logged = sync.decode()
-        inputs = await self._inspect(logged.inputs)
-        return CompressedSync(pack([_encode(msgspec.structs.replace(logged, inputs=inputs))]), 0)
 
     def _track_replicas(self, key: str, sync: SyncRecord) -> HistoryEntry | None:
         """Remember the replica count, and return an entry if another client changed it or another replica led."""

@@ -106,7 +106,6 @@ def build_explain_route(
                 # Clients retry a 503, because the first sync follows soon after a start or a change of leader.
                 status = 503 if problem == availability.check_leader() else 404
                 return error_response(status, problem or f"HPA {key} has no recent syncs; retry after one sync period")
-            syncs[-1] = await sync_log.add_evidence(syncs[-1])
             reader = ClusterReader(client, request.match_info["namespace"], is_controller=True) if client else None
             workload = await reader.read_workload(syncs[-1].decode().inputs) if reader else UNKNOWN_WORKLOAD
             response = ExplainResponse(key, (), __version__, problem, tuple(reader.skipped) if reader else ())

@@ -18,6 +18,7 @@ class Sources(msgspec.Struct, frozen=True, rename="camel"):
     Attributes:
         namespace: The installation's namespace.
         rules: The content of the rules file at startup, or "".
+        rules_file: The name of that file, for messages.
         tenant_headers: The header that selects the tenant of Mimir or Cortex. Other headers may be credentials.
         queries: The configured queries at startup, by namespace and metric name.
     """
@@ -33,6 +34,7 @@ class Sources(msgspec.Struct, frozen=True, rename="camel"):
     tenant_headers: tuple[tuple[str, str], ...] = ()
     nan_as_zero: bool = False
     queries: ConfiguredQueries = {}
+    rules_file: str = "rules.yaml"
 
     def find_obstacle(self, family: Family, *, is_other_controller_active: bool = False) -> str:
         """Return why the active controller could not read an annotated query, and what to enable, or ""."""
@@ -68,4 +70,5 @@ def build_sources(options: Options) -> Sources:
         tuple(item for item in (server.headers if server else ()) if item[0].lower() == "x-scope-orgid"),
         bool(server and server.nan_as_zero),
         read_configured_queries(settings.queries_file) if settings.queries_file else {},
+        str(settings.rules_file),
     )

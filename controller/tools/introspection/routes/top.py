@@ -2,29 +2,21 @@
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import suppress
 from http import HTTPStatus
-from typing import Final
 
 import msgspec
 from aiohttp import web
 from aiohttp.typedefs import Handler
-from msgspec.structs import replace
 
 from controller.api import selectors
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Settings
 from controller.manager.options import Options
 from controller.server.responses import error_response, json_response
-from controller.tools.guards import describe_failing_target
-from controller.tools.introspection.observers.sync_log import CompressedSync, SyncLog
 from controller.tools.introspection.routes.common import Availability
 from controller.tools.summary import HpaState, SummaryStore, TopResponse, build_rows
 from controller.util.clock import Clock
 from controller.util.version import __version__
-
-_PROBED_MAX: Final = 20
-_PROBE_TIMEOUT_S: Final = 2.0
 
 _Entry = tuple[HorizontalPodAutoscaler, HpaState | None]
 
@@ -41,8 +33,6 @@ def build_top_route(
     get_settings: Callable[[], Settings],
     options: Options,
     get_duplicates: Callable[[], Collection[str]],
-    *,
-    sync_log: SyncLog,
 ) -> Handler:
     """Build the handler. `?namespace=` and `?labelSelector=` filter the rows, which are sorted by namespace and name.
 
@@ -67,7 +57,6 @@ def build_top_route(
         now_ns = clock.now().wall_ns
         duplicates = frozenset(get_duplicates())
         problem = availability.check_leader()
-        snapshot = await _name_failing_targets(snapshot, sync_log)
 
         def render() -> bytes:
             rows = build_rows(filter_by_labels(snapshot, selector), now_ns, options.sync_period_s, duplicates)
@@ -89,27 +78,6 @@ def build_top_route(
             return json_response(await asyncio.to_thread(render))
 
     return handle
-
-
-async def _name_failing_targets(snapshot: list[_Entry], sync_log: SyncLog) -> list[_Entry]:
-    """Give the first few HPAs with a closed guard the cause that `explain` finds, if Prometheus responds in time."""
-    guarded = [hpa.key for hpa, state in snapshot if state is not None and state.limited_by == "guard"]
-    if not guarded:
-        return snapshot
-    causes = {}
-
-    async def probe(sync: CompressedSync) -> None:
-        inputs = (await sync_log.add_evidence(sync)).decode().inputs
-        causes[inputs.autoscaler.key] = describe_failing_target(inputs.observation.readings)
-
-    with suppress(TimeoutError):
-        async with asyncio.timeout(_PROBE_TIMEOUT_S):
-            await asyncio.gather(*map(probe, sync_log.get_latest(set(guarded[:_PROBED_MAX]))))
-
-    return [
-        (hpa, replace(state, cause=causes[hpa.key]) if state and causes.get(hpa.key) else state)
-        for hpa, state in snapshot
-    ]
 
 
 def filter_by_labels(snapshot: Iterable[_Entry], selector: selectors.Selector | None) -> list[_Entry]:

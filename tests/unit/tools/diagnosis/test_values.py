@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from controller.api.observed import QueryProbe, QueryTrace
+from controller.api.observed import QueryTrace
 from controller.api.selectors import LabelSelector
 from controller.api.spec import MetricIdentifier
 from controller.api.status import Status
@@ -18,7 +18,6 @@ from tests.unit.tools.diagnosis.test_syncs import sync
 
 AVERAGE = b.external_metric(average_milli=100)
 GROWING = [3000, 3000, 3100, 3200, 3200, 3300]
-PROBE = QueryProbe("waited")
 
 
 def check(syncs: list[DecidedSync]) -> list[tuple[str, str, bool]]:
@@ -26,21 +25,19 @@ def check(syncs: list[DecidedSync]) -> list[tuple[str, str, bool]]:
 
 
 @pytest.mark.parametrize(
-    ("values", "promql", "series_type", "expected"),
+    ("values", "promql", "expected"),
     [
-        (GROWING, "sum(waited)", "", [("prometheus-wrong-value", "problem", True)]),
-        (GROWING, "", "", [("metric-only-growing", "advice", True)]),
-        ([100], 'sum(waited{group="a"})', "counter", [("prometheus-wrong-value", "problem", False)]),
-        (GROWING, "sum(waited)", "gauge", []),
-        (GROWING, "sum(rate(waited[1m]))", "", []),
-        ([100], "count(waited)", "counter", []),
-        ([*GROWING, 3299], "sum(waited)", "", []),
-        ([value // 10 for value in GROWING], "sum(waited)", "", []),
-        ([3000] * 6, "sum(waited)", "", []),
+        (GROWING, "sum(waited)", [("prometheus-doubtful", "advice", True)]),
+        (GROWING, "", [("metric-only-growing", "advice", True)]),
+        (GROWING, "sum(rate(waited[1m]))", []),
+        (GROWING, "count(waited)", []),
+        ([*GROWING, 3299], "sum(waited)", []),
+        ([value // 10 for value in GROWING], "sum(waited)", []),
+        ([3000] * 6, "sum(waited)", []),
     ],
 )
-def test_total(values: list[int], promql: str, series_type: str, expected: list[tuple[str, str, bool]]) -> None:
-    queries = (QueryTrace(promql, 2, 1, probe=replace(PROBE, series_type=series_type)),) if promql else ()
+def test_total(values: list[int], promql: str, expected: list[tuple[str, str, bool]]) -> None:
+    queries = (QueryTrace(promql, 2, 1),) if promql else ()
     readings = [replace(b.series(value), queries=queries) for value in values]
     syncs = [sync(AVERAGE, reading, b.pods(2), at_s=15 * index) for index, reading in enumerate(readings)]
     assert check(syncs) == expected

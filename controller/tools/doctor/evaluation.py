@@ -1,0 +1,94 @@
+"""Run the queries of one HPA for `rules`, and review them as `doctor` does."""
+
+import msgspec
+from msgspec.structs import replace
+
+from controller.algorithm.record import SyncInputs
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.observed import ReadFailure, Scale
+from controller.api.spec import metric_type
+from controller.api.status import Status
+from controller.metrics.prometheus.responses import PrometheusError
+from controller.metrics.prometheus.rules import AdapterRules
+from controller.tools.client.prometheus import ClusterAccess
+from controller.tools.diagnosis.finding import ReportedFinding
+from controller.tools.diagnosis.prometheus import apply_review, check_queries
+from controller.tools.diagnosis.snapshot import DecidedSync, Review
+from controller.tools.diagnosis.syncs import check_value
+from controller.tools.doctor.queries import ReviewInputs, read_metrics, review_sync
+from controller.tools.errors import CommandError
+from controller.tools.explain.metrics import explain_queries
+from controller.tools.explain.response import QueryExplanation
+from controller.tools.formatting import metric_name, resource_name
+from controller.tools.introspection.routes.sources import Sources
+from controller.tools.resolver.model import WorkloadFacts
+from controller.tools.resolver.resolver import Resolver
+from controller.tools.resolver.workload import read_workload
+from controller.tools.summary import get_values_milli
+
+
+class EvaluatedMetric(msgspec.Struct):
+    """The queries of one metric. `template` is the matching rule's metricsQuery, and `values` is in whole units."""
+
+    name: str
+    type: str
+    template: str
+    queries: tuple[QueryExplanation, ...]
+    values: dict[str, float]
+    error: str
+    causes: list[ReportedFinding]
+
+
+class EvaluatedHPA(msgspec.Struct):
+    """The metrics of an HPA in spec order, and limitations of the result."""
+
+    hpa: str
+    metrics: list[EvaluatedMetric]
+    notes: list[str]
+
+
+async def evaluate_hpa(
+    cluster: ClusterAccess, hpa: HorizontalPodAutoscaler, resolver: Resolver, rules: AdapterRules
+) -> EvaluatedHPA:
+    """Read every metric, even if a sync would skip them. Raises `ApiError` if the pods cannot be listed."""
+    result = EvaluatedHPA(hpa.key, [], [])
+    try:
+        workload = await read_workload(cluster, hpa.namespace, hpa.spec.target)
+    except CommandError as error:  # Object and External metrics need no pods.
+        result.notes.append(f"cannot find pods: {error}")
+        workload = WorkloadFacts(hpa.namespace, hpa.spec.target, Scale(replicas=0, status_replicas=0, selector=""))
+
+    sources = cluster.sources or Sources()
+    inputs = ReviewInputs(resolver, cluster.client, rules, sources.queries, is_installed=cluster.sources is not None)
+    sync = await read_metrics(inputs, hpa, workload)
+    try:
+        # The status describes the installed rules, which may be other ones.
+        review = await review_sync(inputs, replace(hpa, status=Status()), workload, sync, {})
+    except PrometheusError as error:
+        review = Review(skipped=f"the series were not examined: {error}")
+    result.notes += filter(None, [review.skipped])
+
+    for index, metric in enumerate(sync.autoscaler.metrics):
+        if rules.usage is None and resource_name(metric):
+            result.notes.append(f"skipped {metric_name(metric)}: the file has no resource rules")
+        else:
+            result.metrics.append(_summarize(sync, index, rules, review))
+    return result
+
+
+def _summarize(inputs: SyncInputs, index: int, rules: AdapterRules, review: Review) -> EvaluatedMetric:
+    metric = inputs.autoscaler.metrics[index]
+    reading = inputs.observation.readings[index]
+    lines = {trace.rule_line for trace in reading.queries}
+    templates = [rule.template.text for rule in (*rules.custom, *rules.external) if rule.line in lines]
+    merged = apply_review([*check_queries(inputs, index), *check_value(DecidedSync(inputs), index)], review)
+    findings = [item for item in merged if item.metric in ("", metric_name(metric))]
+    return EvaluatedMetric(
+        metric_name(metric),
+        metric_type(metric),
+        templates[0] if len(templates) == 1 else "",  # The default rules share one line.
+        explain_queries(reading),
+        {pod or "value": milli / 1000 for pod, milli in get_values_milli(reading, metric).items()},
+        reading.message if isinstance(reading, ReadFailure) else "",
+        [ReportedFinding.from_finding(finding) for finding in findings],
+    )
