@@ -20,7 +20,7 @@ from typing import Any, Final, NoReturn
 
 from controller.cli.connection_flags import is_resource_type, is_workload
 from controller.cli.flags import SHARED_GROUPS
-from controller.cli.hints import qualify_commands, use_flags
+from controller.cli.hints import use_flags
 from controller.cli.output import (
     EXIT_BROKEN_PIPE,
     EXIT_INTERRUPTED,
@@ -333,7 +333,7 @@ def run_command(command: ModuleType, args: argparse.Namespace) -> int:
     except CommandError as error:
         message = str(error)
         code = error.code
-    return print_error(qualify_commands(message, args), code)
+    return print_error(message, code)
 
 
 def _run_with_lookups(command: ModuleType, args: argparse.Namespace) -> int:

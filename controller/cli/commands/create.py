@@ -11,7 +11,7 @@ from controller.cli.flags import add_output_flag, strip_resource_type
 from controller.cli.output import get_width, print_error, print_lines, print_object, wrap_line
 from controller.cli.prometheus_flags import add_workload_flags, open_workload, print_note, read_server_settings
 from controller.tools.errors import EXIT_FAILED, EXIT_OK, CommandError, UsageError
-from controller.tools.shell import Command, format_commands
+from controller.tools.shell import Command, format_commands, kubectl, mention
 from controller.util.flags import int_between
 from controller.util.text import escape_controls
 
@@ -96,7 +96,9 @@ def _check_flags(args: argparse.Namespace) -> None:
     """Raise UsageError for flags that are missing or contradict each other."""
     if not (args.metric or args.query):
         hint = (
-            "to scale on CPU alone, use `kubectl autoscale`" if args.cpu else "`kubectl hpa metrics` lists the metrics"
+            "to scale on CPU alone, use `kubectl autoscale`"
+            if args.cpu
+            else f"{mention(kubectl('hpa', 'metrics'))} lists the metrics"
         )
         raise UsageError(f"pass --metric or --query; {hint}")
     if args.force and not (args.query and args.target_type):

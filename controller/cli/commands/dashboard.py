@@ -10,8 +10,9 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from controller.cli.connection_flags import add_builtin_flags, add_connection_flags, build_location
-from controller.cli.hints import qualify_commands
 from controller.cli.output import print_error, print_lines
 from controller.tools.diagnosis.remedies import list_namespaces
 from controller.tools.errors import EXIT_OK, UnreachableError, UsageError
@@ -105,7 +106,7 @@ async def _connect(args: argparse.Namespace, stack: AsyncExitStack) -> "DataSour
             raise
         local = LocalClient(*cluster, describe_fallback(error, location), location.builtin_flags)
     else:
-        return _QualifiedSource(remote, args, permissions)
+        return _UserSource(remote, permissions)
 
     source = StatusSource(local, args.namespace or "")
     await source.check(fallback_namespace=local.namespace or "default")
@@ -113,22 +114,26 @@ async def _connect(args: argparse.Namespace, stack: AsyncExitStack) -> "DataSour
     if source.namespace and not args.namespace:
         note += f"; showing namespace {source.namespace}, because you may not list all (select another with -n)"
     print_error(f"note: {note}", EXIT_OK)
-    return _QualifiedSource(source, args, permissions)
+    return _UserSource(source, permissions)
 
 
-class _QualifiedSource:
+class _UserSource:
     """A `DataSource` whose fixes respect the user's connection flags and permissions."""
 
-    def __init__(self, source: "DataSource", args: argparse.Namespace, permissions: "PermissionReader") -> None:
+    def __init__(self, source: "DataSource", permissions: "PermissionReader") -> None:
         self._source = source
         self._permissions = permissions
-        self._args = args
 
     async def get_overview(self, query: "OverviewQuery") -> "Overview":
         overview = await self._source.get_overview(query)
-        namespaces = list_namespaces(key for finding in overview.findings for key in finding.keys)
-        return qualify_commands(overview, self._args, await self._permissions.read(namespaces))
+        namespaces = list_namespaces(key for finding in overview.findings for key in (finding.about, *finding.hpas))
+        permissions = await self._permissions.read(namespaces)
+        return replace(overview, findings=[item.for_user(permissions) for item in overview.findings])
 
     async def get_detail(self, key: str, query: "DetailQuery") -> "Detail":
         detail = await self._source.get_detail(key, query)
-        return qualify_commands(detail, self._args, await self._permissions.read(list_namespaces([key])))
+        permissions = await self._permissions.read(list_namespaces([key]))
+        findings = [item.for_user(permissions) for item in detail.findings]
+        return replace(
+            detail, findings=findings, explanation=detail.explanation and detail.explanation.for_user(permissions)
+        )

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from controller.cli.connection_flags import add_builtin_flags, add_connection_flags, add_hpa_arguments, build_location
 from controller.cli.flags import add_output_flag
-from controller.cli.hints import qualify_commands
 from controller.cli.output import get_width, print_error, print_lines, print_object, wrap_block
 from controller.cli.prometheus_flags import add_prometheus_flags, read_server_settings
 from controller.kube.errors import ConfigurationError
@@ -88,7 +87,7 @@ async def run(args: argparse.Namespace) -> int:
     except ConfigurationError as error:
         hint = "; doctor needs a kubeconfig even with --introspection-address"
         raise UsageError(f"{error}{hint if args.introspection_address else ''}") from error
-    report = qualify_commands(build_report(snapshot, name), args, snapshot.permissions)
+    report = build_report(snapshot, name)
     if args.output != "text":
         print_object(report, args.output)
     else:
@@ -117,9 +116,10 @@ def build_report(snapshot: Snapshot, name: str = "") -> DoctorReport:
         for reason in dict.fromkeys(verdict.unchecked.values()):
             gaps[tuple(link for link in LINKS if verdict.unchecked.get(link) == reason), reason].append(key)
     working = (key for key in verdicts if all(item.severity != "problem" for item in by_key[key]))
+    reported = dict.fromkeys(ReportedFinding.from_finding(item) for item in findings if not item.is_unchecked)
     return DoctorReport(
         hpas=len(hpas),
-        findings=tuple(dict.fromkeys(ReportedFinding.from_finding(item) for item in findings if not item.is_unchecked)),
+        findings=tuple(item.for_user(snapshot.permissions) for item in reported),
         missing=snapshot.skipped,
         prometheus=snapshot.prometheus,
         unchecked=tuple(UncheckedLinks(links, reason, tuple(keys)) for (links, reason), keys in gaps.items()),

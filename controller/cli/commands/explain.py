@@ -8,7 +8,6 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import quote
 
-import msgspec
 from msgspec.structs import replace
 from rich.text import Text
 
@@ -20,7 +19,6 @@ from controller.cli.connection_flags import (
     resolve_hpa,
 )
 from controller.cli.flags import add_output_flag
-from controller.cli.hints import qualify_commands
 from controller.cli.output import (
     format_table,
     get_width,
@@ -49,6 +47,7 @@ from controller.tools.explain.response import (
 )
 from controller.tools.formatting import format_promql, plural
 from controller.tools.localtime import TIME_OF_DAY, FutureTimeError, Moment, format_local, localize, parse_moment
+from controller.tools.shell import format_commands, kubectl, mention
 from controller.util.flags import int_between
 from controller.util.text import printable
 from controller.util.timestamps import parse_rfc3339
@@ -141,18 +140,18 @@ async def run(args: argparse.Namespace) -> int:
         moment = guess
         return body, response
 
-    async for body, response in poll(build_location(args), fetch, watch=args.watch, on_error=print_retry):
+    async for _, received in poll(build_location(args), fetch, watch=args.watch, on_error=print_retry):
+        response = received.for_user(permissions)
         latest = response.syncs[-1].time if response.syncs else "", response.partial
         if latest != shown:
             if args.output != "text":
-                document = qualify_commands(msgspec.json.decode(body), args, permissions)
-                print_object(document, args.output, stream=args.watch)
+                print_object(response, args.output, stream=args.watch)
             else:
                 if shown is not None:
                     sys.stdout.write("\n")
-                qualified = qualify_commands(_keep_rescales(response) if args.rescales else response, args, permissions)
+                selected = _keep_rescales(response) if args.rescales else response
                 print_styled(
-                    render_explanation(qualified, get_width(), moment, is_period=not args.at, verbose=args.verbose)
+                    render_explanation(selected, get_width(), moment, is_period=not args.at, verbose=args.verbose)
                 )
             shown = latest
     return EXIT_OK
@@ -282,7 +281,7 @@ def _render_sync(response: ExplainResponse, width: int, *, verbose: bool) -> Ite
     diagnosis = list(_format_diagnosis(explained, verbose=verbose))
     yield from render(diagnosis)
     if explained.not_written:
-        yield from render([f"not applied: {explained.not_written}"], "yellow")
+        yield from render([f"not applied: {explained.not_written}; see {mention(kubectl('hpa', 'doctor'))}"], "yellow")
 
     said = "\n".join((explained.summary, *diagnosis))
     for title, lines in _list_sections(explained, verbose=verbose):
@@ -318,9 +317,10 @@ def _format_diagnosis(explained: Explanation, *, verbose: bool) -> Iterator[str]
         return
     if not verbose or not any(metric.error for metric in explained.metrics):
         yield from ("", f"error: {explained.error}")
-    yield from (
-        f"  fix: {metric.remedy}" for metric in explained.metrics if metric.remedy and metric.error == explained.error
-    )
+    for metric in explained.metrics:
+        if metric.remedy and metric.error == explained.error:
+            yield f"  fix: {metric.remedy}"
+            yield from (f"    {line}" for line in format_commands(*metric.commands).splitlines())
 
 
 def _list_sections(explained: Explanation, *, verbose: bool) -> Iterator[tuple[str, Iterable[str]]]:

@@ -10,7 +10,6 @@ from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.selectors import SelectorError
 from controller.cli.connection_flags import add_connection_flags, add_hpa_arguments, build_location, resolve_hpa
 from controller.cli.flags import add_no_headers_flag, add_output_flag
-from controller.cli.hints import qualify_commands
 from controller.cli.output import format_table, print_error, print_lines, print_object
 from controller.cli.prometheus_flags import add_prometheus_flags, find_prometheus
 from controller.kube.errors import NotFound
@@ -69,7 +68,7 @@ def _parse_installed_rules(installed: "Sources") -> AdapterRules:
 async def _list(args: argparse.Namespace, rules: AdapterRules, installed: "Sources", server: ServerSettings) -> int:
     from controller.tools.client.rules import add_queries, list_metrics
 
-    listing = qualify_commands(await list_metrics(rules, server, args.metrics_max_age, build_location(args)), args)
+    listing = await list_metrics(rules, server, args.metrics_max_age, build_location(args))
     add_queries(listing, installed.queries)
 
     _print(args, listing, _format_table(listing, has_header=not args.no_headers))

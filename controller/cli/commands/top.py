@@ -23,7 +23,6 @@ from controller.cli.connection_flags import (
     resolve_hpa,
 )
 from controller.cli.flags import add_no_headers_flag, add_output_flag
-from controller.cli.hints import qualify_commands
 from controller.cli.output import print_error, print_object, print_retry, print_styled
 from controller.tools.errors import EXIT_OK, ResponseError
 from controller.tools.summary import PATH, Row, TopResponse
@@ -125,7 +124,7 @@ async def run(args: argparse.Namespace) -> int:
             raise ResponseError(
                 f"HPA {name} not found {_describe_scope(namespace, args.selector)}", HTTPStatus.NOT_FOUND
             )
-        return body, qualify_commands(replace(response, rows=tuple(rows)), args)
+        return body, replace(response, rows=tuple(rows))
 
     def show_stale(reason: str) -> None:
         _show(args, latest, namespace, warning=f"stale data; retrying: {reason}")

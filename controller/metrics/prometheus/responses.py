@@ -176,8 +176,6 @@ def decode_names(status: int, body: bytes, *, is_cut: bool) -> list[str]:
         return _NAMES.decode(_extract_data(status, body)) or []
 
 
-
-
 def decode_samples(status: int, body: bytes) -> list[SampledSeries]:
     """Decode a scalar, a vector or a matrix. Raise PrometheusError on failure."""
     with _decoding("response"):

@@ -32,6 +32,7 @@ from controller.tools.client.options import ControllerLocation
 from controller.tools.client.permissions import PermissionReader
 from controller.tools.errors import UnreachableError, UsageError
 from controller.tools.shadow import Differences, ShadowResponse
+from controller.tools.shell import kubectl, mention
 from controller.tools.summary import PATH as TOP_PATH
 from controller.tools.summary import TopResponse
 from controller.util.clock import SystemClock
@@ -298,7 +299,7 @@ async def check_namespace(client: RestClient, namespace: str) -> bool:
     try:
         await client.call(lambda api: api.core_v1.read_namespace(namespace), RequestClass.DISCOVERY)
     except NotFound as error:
-        raise UsageError(f"namespace {namespace} not found; see `kubectl get namespaces`") from error
+        raise UsageError(f"namespace {namespace} not found; see {mention(kubectl('get', 'namespaces'))}") from error
     except AuthError:
         return False
     return True

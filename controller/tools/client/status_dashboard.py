@@ -89,7 +89,7 @@ class StatusSource:
 
         local = view.hpas.described.get(key)
         status = self._describe(describe_unread(local) if local else "")
-        findings = [replace(item, hpas=()) for item in view.index.findings_by_key.get(key, ())]
+        findings = view.index.list_findings(key)
         detail = Detail([status], self._build_row(view, key), findings)
 
         events = await ClusterReader(self._local.client, hpa.namespace).read_events(hpa.name)

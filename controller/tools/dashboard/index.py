@@ -17,7 +17,7 @@ from controller.tools.dashboard.model import (
     Sort,
 )
 from controller.tools.diagnosis.codes import Code
-from controller.tools.diagnosis.finding import Finding
+from controller.tools.diagnosis.finding import Finding, ReportedFinding
 from controller.tools.diagnosis.rules import diagnose
 from controller.tools.diagnosis.snapshot import Snapshot
 from controller.tools.summary import (
@@ -93,7 +93,9 @@ class HpaIndex:
             matching=len(keys),
             counts=dict(counts),
             namespaces=self.namespaces,
-            findings=[replace(item, hpas=item.hpas[:1]) for item in findings[:FINDINGS_MAX]],
+            findings=[
+                ReportedFinding.from_finding(replace(item, hpas=item.hpas[:1])) for item in findings[:FINDINGS_MAX]
+            ],
             findings_total=len(findings),
             lag_s=self.lag_s,
             now_ms=now_ms,
@@ -122,6 +124,10 @@ class HpaIndex:
             rank=rank,
             safeguards=summary.safeguards if summary else (),
         )
+
+    def list_findings(self, key: str) -> list[ReportedFinding]:
+        """Return the findings that concern one HPA, without the keys of the others."""
+        return [ReportedFinding.from_finding(replace(item, hpas=())) for item in self.findings_by_key.get(key, ())]
 
     def get_ranks(self, sort: Sort) -> Mapping[str, float]:
         """Return the sort value of each HPA key, in sorted order."""

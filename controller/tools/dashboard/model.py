@@ -6,7 +6,7 @@ from typing import Annotated, Final, Literal, Protocol
 
 import msgspec
 
-from controller.tools.diagnosis.finding import Finding
+from controller.tools.diagnosis.finding import ReportedFinding
 from controller.tools.explain.response import Explanation, HistoryEntry
 from controller.tools.summary import Point
 
@@ -111,7 +111,7 @@ class Overview(msgspec.Struct, frozen=True, rename="camel"):
     matching: int
     counts: dict[Health, int]
     namespaces: list[str]
-    findings: list[Finding]
+    findings: list[ReportedFinding]
     findings_total: int
     lag_s: float
     now_ms: int
@@ -133,7 +133,7 @@ class Detail(msgspec.Struct, frozen=True, rename="camel"):
 
     controllers: list[ControllerStatus]
     row: HpaRow
-    findings: list[Finding]
+    findings: list[ReportedFinding]
     points: list[Point] = []
     start_ms: int = 0
     oldest_ms: int | None = None

@@ -208,7 +208,7 @@ class LocalSource:
         status = self.get_status()
         if hpa is None:
             raise HpaNotFoundError("; ".join((f"HPA {key} not found", *status.notes)))
-        findings = [replace(item, hpas=()) for item in index.findings_by_key.get(key, ())]
+        findings = index.list_findings(key)
         detail = Detail([replace(status, notes=status.notes + self._notes)], self._build_row(hpa, index), findings)
         async with self._timeline_lock:
             history = HpaHistory(self.sync_log, key, *await self._get_events(hpa), SYNCS_MAX)

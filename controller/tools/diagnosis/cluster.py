@@ -7,17 +7,18 @@ from typing import Final
 
 from controller.api import conditions
 from controller.api.annotations import get_queries
-from controller.api.events import DUPLICATE_CONTROLLER_FIX
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Scale
 from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Autoscaler, Gates, has_value_target
 from controller.tools.diagnosis.codes import Code, Link, Trait
-from controller.tools.diagnosis.finding import Finding, format_count, format_target, suggest_safeguard
+from controller.tools.diagnosis.finding import Finding, Snippet, format_count, format_target, suggest_safeguard
 from controller.tools.diagnosis.metrics_apis import explain_api_error
 from controller.tools.diagnosis.pods import is_starting
+from controller.tools.diagnosis.remedies import Remedy
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, ServedApis, TargetKey, Workload, get_target_key
 from controller.tools.formatting import format_duration, plural, resource_name
+from controller.tools.shell import kubectl
 from controller.tools.summary import Row
 from controller.util.timestamps import NANOSECONDS
 
@@ -151,8 +152,10 @@ def check_shards(leaderless: tuple[str, ...]) -> Iterator[Finding]:
     """Report HPAs whose shard has no leader."""
     if leaderless:
         text = f"a shard has no leader, so hpa-controller does not sync {format_count('HPA', leaderless)}"
-        remedy = "check the shards' pods with `kubectl get pods -A -l hpa-controller.io/shard`"
-        yield Finding(Code.SHARD_NO_LEADER, text, remedy, about=_CONTROLLER, hpas=leaderless)
+        snippet = (kubectl("get", "pods", "-A", "-l", "hpa-controller.io/shard"),)
+        yield Finding(
+            Code.SHARD_NO_LEADER, text, "check the shards' pods", about=_CONTROLLER, hpas=leaderless, snippet=snippet
+        )
 
 
 def check_writes(
@@ -168,18 +171,24 @@ def check_writes(
         yield Finding(Code.FOREIGN_WRITER, text, _DISABLE_BUILT_IN, about=key)
     if keys := tuple(blocked["frozen"]):
         text = f"autoscaling is frozen for {_format_scope(keys)}"
-        remedy = "to resume, run `kubectl hpa unfreeze NAMESPACE` (or --all); `kubectl hpa modes` shows the modes"
-        yield Finding(Code.FROZEN, text, remedy, about=_CONTROLLER, hpas=keys)
+        remedy = "to resume, look at the modes, and unfreeze a namespace (or --all)"
+        snippet: Snippet = (kubectl("hpa", "modes"), kubectl("hpa", "unfreeze", "NAMESPACE"))
+        yield Finding(Code.FROZEN, text, remedy, about=_CONTROLLER, hpas=keys, snippet=snippet)
     # A release that only serves the metrics APIs is meant to stay in shadow mode.
     if (keys := tuple(blocked["shadow"])) and not (has_shadow_flag and serves_metrics_apis):
         text = f"shadow mode (read-only) is on for {_format_scope(keys)}"
-        remedy = "to start scaling, run `kubectl hpa promote NAMESPACE` (or --all)"
+        remedy = "to start scaling, promote a namespace (or --all)"
+        snippet = (kubectl("hpa", "promote", "NAMESPACE"),)
         if has_shadow_flag:
             remedy = f"to start scaling, {_DISABLE_BUILT_IN}, and then set the chart value shadow=false"
-        yield Finding(Code.SHADOW, text, remedy, "advice", about=_CONTROLLER, hpas=keys)
+            snippet = ""
+        yield Finding(Code.SHADOW, text, remedy, "advice", about=_CONTROLLER, hpas=keys, snippet=snippet)
     if keys := tuple(key for key in synced if rows[key].twin):
         text = f"a second hpa-controller also scales {format_count('HPA', keys)}"
-        yield Finding(Code.TWIN_WRITER, text, DUPLICATE_CONTROLLER_FIX, about=_CONTROLLER, hpas=keys)
+        remedy = "find it, and then uninstall one of the two, or run it with --shadow"
+        pods = kubectl("get", "pods", "-A", "-l", "app.kubernetes.io/part-of=hpa-controller")
+        snippet = (pods, kubectl("get", "leases", "-A"))
+        yield Finding(Code.TWIN_WRITER, text, remedy, about=_CONTROLLER, hpas=keys, snippet=snippet)
 
 
 def check_syncing(unsynced: Mapping[str, str]) -> Iterator[Finding]:
@@ -256,11 +265,20 @@ def check_inactive(
         effect = "scale-down is blocked by a failing metric" if code is Code.METRIC_FAILING else "unable to scale"
         keys = tuple(hpa.key for hpa in failing)
         about, affected = (keys[0], ()) if len(keys) == 1 else (format_count("HPA", keys), keys)
-        evidence = remedy = ""
+        evidence = ""
+        remedy = Remedy()
         if apis and link == "metric":
             annotated = get_queries(failing[0].metadata).by_metric
             evidence, remedy = explain_api_error(failing[0].spec.metrics, error, apis, annotated)
-        yield Finding(code, f"{effect}: {error}{evidence}", remedy, about=about, hpas=affected, link=link)
+        yield Finding(
+            code,
+            f"{effect}: {error}{evidence}",
+            remedy.text,
+            about=about,
+            hpas=affected,
+            link=link,
+            snippet=remedy.commands,
+        )
 
 
 def _is_later(finding: Finding) -> bool:

@@ -2,11 +2,14 @@
 
 import re
 from collections.abc import Mapping
+from string import Template
 from typing import Any, Final
 
 import msgspec
 
 from controller.api.spec import Reference
+from controller.tools.diagnosis.remedies import Remedy
+from controller.tools.shell import Command, kubectl
 from controller.util.text import to_one_line
 
 
@@ -17,7 +20,9 @@ class Tool(msgspec.Struct, frozen=True):
         pattern: Matches the tool's field managers, API groups, Services and `managed-by` labels.
         source_kind: The kind of object from which the tool generates other objects.
         source_keys: The labels and annotations that hold the name of that object.
-        replicas_fix: How to stop the tool from writing a target's `spec.replicas`.
+        replicas_fix: How to stop the tool from writing a target's `spec.replicas`, as a template with the target's
+            `$kind` and `$name`.
+        replicas_commands: The commands for that fix.
         holds_zero: Whether the tool keeps targets at zero replicas on purpose and starts them again itself.
     """
 
@@ -27,10 +32,11 @@ class Tool(msgspec.Struct, frozen=True):
     source_keys: tuple[str, ...] = ()
     replicas_fix: str = ""
     holds_zero: bool = False
+    replicas_commands: tuple[Command, ...] = ()
 
 
 REMOVE_REPLICAS: Final = (
-    "remove spec.replicas from the manifest, and run `kubectl apply set-last-applied -f FILE` before you apply it, "
+    "remove spec.replicas from the manifest, and from the last applied one before you apply it, "
     "or that apply resets the count to 1"
 )
 
@@ -55,8 +61,8 @@ HELM: Final = Tool(
     r"^helm$",
     "release",
     ("meta.helm.sh/release-name",),
-    'make the chart keep the live count with `replicas: {{ dig "spec" "replicas" 1 (lookup "apps/v1" "KIND" '
-    '.Release.Namespace "NAME") }}`; merely removing the field resets the count to 1',
+    'make the chart keep the live count with `replicas: {{ dig "spec" "replicas" 1 (lookup "apps/v1" "$kind" '
+    '.Release.Namespace "$name") }}`; merely removing the field resets the count to 1',
 )
 METRICS_SERVER: Final = Tool("metrics-server", r"metrics-server")
 KUBE_METRICS_ADAPTER: Final = Tool("kube-metrics-adapter", r"kube-metrics-adapter|^metric-config\.")
@@ -88,7 +94,12 @@ TOOLS: Final = (
         "remove spec.replicas in Git; unless the HPA was the last to change it, that resets the count to 1 once",
     ),
     HELM,
-    Tool("kubectl", r"^kubectl", replicas_fix=f"{REMOVE_REPLICAS}; also stop any script that runs kubectl scale"),
+    Tool(
+        "kubectl",
+        r"^kubectl",
+        replicas_fix=f"{REMOVE_REPLICAS}; also stop any script that runs kubectl scale",
+        replicas_commands=(kubectl("apply", "set-last-applied", "-f", "FILE"),),
+    ),
     METRICS_SERVER,
     KUBE_METRICS_ADAPTER,
     Tool("prometheus-adapter", r"prometheus-adapter"),
@@ -131,25 +142,23 @@ def find_origin(metadata: Mapping[str, Any]) -> Origin | None:
     return Origin(tool, f"its {tool.source_kind}") if tool and tool.source_kind else None
 
 
-def suggest_replicas_fix(target: Reference, manager: str, origin: Origin | None) -> str:
+def suggest_replicas_fix(target: Reference, manager: str, origin: Origin | None) -> Remedy:
     """Return how to stop a field manager, or the origin of a target, from writing the target's replica count."""
-    return (
-        _find_replicas_fix(manager, origin).replace('"KIND"', f'"{target.kind}"').replace('"NAME"', f'"{target.name}"')
-    )
-
-
-def _find_replicas_fix(manager: str, origin: Origin | None) -> str:
     tool = find_tool(manager)
+    prefix = ""
+    general = (
+        f"configure {manager or 'the other writer'} to leave the replica count alone, or scale the object that it reads"
+    )
     # GitOps tools write through kubectl or Helm, so a known origin says more than these managers do.
     if origin and (tool is None or origin.tool is tool or tool.name in ("kubectl", "Helm")):
-        if origin.tool and origin.tool.replicas_fix:
-            return f"for {origin}, {origin.tool.replicas_fix}"
-        return (
+        tool = origin.tool
+        prefix = f"for {origin}, "
+        general = (
             f"point scaleTargetRef at {origin.source} if it has a scale subresource; otherwise remove the replica "
             "count from it, or enable its own autoscaling"
         )
-    if tool and tool.replicas_fix:
-        return tool.replicas_fix
-    return (
-        f"configure {manager or 'the other writer'} to leave the replica count alone, or scale the object that it reads"
-    )
+
+    if tool is None or not tool.replicas_fix:
+        return Remedy(general)
+    fix = Template(tool.replicas_fix).substitute(kind=target.kind, name=target.name)
+    return Remedy(prefix + fix, tool.replicas_commands)

@@ -5,11 +5,13 @@ from collections.abc import Collection
 from typing import Final, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from controller.api.spec import Autoscaler, Reference
 from controller.tools.diagnosis.codes import LINKS, Code, Fix, Link, Trait
+from controller.tools.diagnosis.remedies import Permissions
 from controller.tools.formatting import format_names, plural
-from controller.tools.shell import Command, format_commands, kubectl
+from controller.tools.shell import Command, format_commands, kubectl, mention
 
 Severity = Literal["problem", "advice"]
 FieldPath = tuple[str | int, ...]
@@ -25,6 +27,7 @@ class Finding(msgspec.Struct, frozen=True):
 
     Attributes:
         code: The stable name of the finding.
+        remedy: The fix in words, or "". Its commands belong in `snippet`, so that they get the user's flags.
         severity: `problem` if scaling is impaired, or `advice` for a warning.
         path: The field to change, or nothing if no field is at fault. `lint` maps it to a line.
         is_in_target: Whether `path` is a field of the scale target instead of the HPA.
@@ -123,10 +126,15 @@ class ReportedFinding(msgspec.Struct, frozen=True, kw_only=True):
         }
         return Finding(**fields | {"code": Code(self.code), "snippet": self.commands or self.snippet})
 
+    def for_user(self, permissions: Permissions) -> "ReportedFinding":
+        """Prepare the fix for printing: word it for the user's permissions, and quote it with the user's flags."""
+        remedy = permissions.reword(self.remedy, self.code, (self.about, *self.hpas), self.commands)
+        return replace(self, remedy=remedy, snippet=format_commands(*self.commands) or self.snippet)
+
     def format_fix(self) -> list[str]:
         """Return the line with the remedy, followed by the snippet's lines, which are indented by two spaces."""
         if self.needs_review:
-            return ["next step: `kubectl hpa doctor` examines the series in Prometheus"]
+            return [f"next step: {mention(kubectl('hpa', 'doctor'))} examines the series in Prometheus"]
         remedy = [f"fix: {self.remedy}"] if self.remedy else []
         return [*remedy, *(f"  {line}" for line in self.snippet.splitlines())]
 
@@ -169,4 +177,7 @@ def format_count(noun: str, names: Collection[str], shown: int = 3) -> str:
 
 def format_message(finding: Finding) -> str:
     """Format a finding with its fix as one line."""
-    return "; ".join(filter(None, (finding.text, finding.remedy)))
+    message = "; ".join(filter(None, (finding.text, finding.remedy)))
+    if finding.snippet and not isinstance(finding.snippet, str):
+        message += f": {', '.join(map(mention, finding.snippet))}"
+    return message

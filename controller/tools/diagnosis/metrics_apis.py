@@ -14,8 +14,9 @@ from controller.api.spec import ExternalMetric, MetricSpec, ObjectMetric, PodsMe
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.ecosystem import KEDA, METRICS_SERVER, find_tool
 from controller.tools.diagnosis.finding import Finding, Snippet, format_count
+from controller.tools.diagnosis.remedies import Remedy
 from controller.tools.diagnosis.snapshot import ApiProvider, ServedApis
-from controller.tools.shell import kubectl, mention
+from controller.tools.shell import kubectl
 
 UNAVAILABLE: Final = ("the server is currently unable to handle the request", "service unavailable")
 """Errors that the API server returns when an aggregated API's backend is down."""
@@ -26,31 +27,8 @@ NOT_INSTALLED: Final = ("could not find the requested resource", "404 page not f
 _UNKNOWN_METRIC: Final = "could not find the metric"
 _EMPTY_RESULT: Final = "no metrics returned from"
 
-_API_FIXES: Final = {
-    "no metrics returned from resource metrics API|no metrics returned matched known pods": (
-        "check `kubectl top pods`; new pods take about a minute to report metrics, and if `kubectl top nodes` "
-        "shows <unknown>, metrics-server cannot scrape that node"
-    ),
-    "scaledObject name is not specified|exactly one ScaledObject should match": (
-        "KEDA serves {api.group} only to its own HPAs; use a ScaledObject or an Object metric instead"
-    ),
-    "when getting metric values|rpc error|no matching metrics found": (
-        "KEDA's scaler fails; read the events in `kubectl describe scaledobject` and keda-operator's log"
-    ),
-    "is forbidden": "a cluster administrator must let the user in the message get and list all of {api.group}",
-    "|".join(UNAVAILABLE): "find the Service for {api.group} with `kubectl get apiservices` and check its pods",
-    "|".join(NOT_INSTALLED): "{api.group} is not installed, so a cluster administrator must {api.provider}",
-    f"{_UNKNOWN_METRIC}|{_EMPTY_RESULT}|Internal error occurred": (
-        "list the available metrics with `kubectl get --raw /apis/{version}`; with prometheus-adapter, "
-        "`kubectl hpa rules HPA --prometheus-url URL --prometheus-rules FILE` tests its ConfigMap or Helm values and "
-        "prints the cause"
-    ),
-}
-"""The fix for each pattern in the error of a Kubernetes metrics API. The first match wins."""
-
-
 _KEDA_VERSION: Final = "external.metrics.k8s.io/v1beta1"
-_EXAMINE_QUERY: Final = "examine the query's series with `kubectl hpa doctor --prometheus-url URL`"
+_EXAMINE_QUERY: Final = Remedy("examine the query's series", (kubectl("hpa", "doctor", "--prometheus-url", "URL"),))
 _INSECURE_TLS: Final = "--kubelet-insecure-tls"
 _NO_READY_PODS: Final = ("MissingEndpoints", "EndpointsNotFound")
 _CERTIFICATE_FAULTS: Final = {
@@ -143,29 +121,29 @@ def _fix_unavailable(version: str, reason: str, provider: ApiProvider | None) ->
     """Return the remedy and the command for an APIService whose Available condition has this reason."""
     api_service = ".".join(reversed(version.split("/")))
     if provider is None:
-        command = mention(kubectl("get", "apiservice", api_service))
-        return f"ask an administrator to check the pods behind {command}", ""
+        return "find out why, and check the pods behind it", (kubectl("describe", "apiservice", api_service),)
     if reason.startswith("ServiceNotFound"):
         return f"{provider} does not exist; install its program again, which also replaces this APIService", ""
-    logs = f"read its log with {mention(provider.logs_command)}"
+    logs = provider.logs_command
     if not reason.startswith(_NO_READY_PODS):
         remedy = (
-            f"the API server gets no valid response from {provider}; {logs}. After a timeout, allow traffic from the "
+            f"the API server gets no valid response from {provider}; read its log. After a timeout, allow traffic from the "
             "control plane to the pods' port in firewalls and network policies, or run the pods with hostNetwork. "
             "After a 401 or 403, check the API server's --requestheader-* and --proxy-client-* flags"
         )
-        return remedy, ""
-    remedy = f"{provider} has no ready pod; {logs}"
+        return remedy, (logs,)
+    remedy = f"{provider} has no ready pod; read its log"
     if find_tool(provider.name) is not METRICS_SERVER:
-        return remedy, ""
+        return remedy, (logs,)
     remedy += (
         ". The usual cause is an x509 error, because kubelets have self-signed certificates. Give them signed "
         f"certificates (serverTLSBootstrap: true) or, on a lab cluster only, add {_INSECURE_TLS}"
     )
     if provider.release:
-        return f"{remedy} to the values of Helm release {provider.release}", f"args:\n- {_INSECURE_TLS}"
+        return f"{remedy} to args in the values of Helm release {provider.release}", (logs,)
     patch = json.dumps([{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": _INSECURE_TLS}])
     return remedy, (
+        logs,
         kubectl("patch", "deployment", provider.name, "-n", provider.namespace, "--type=json", "-p", patch),
     )
 
@@ -186,7 +164,9 @@ def check_keda_provider(hpas: Sequence[HorizontalPodAutoscaler], apis: ServedApi
 
 
 def _is_taken_from_keda(metric: MetricSpec, provider: ApiProvider) -> bool:
-    return KEDA.source_keys[0] in repr(metric) and find_tool(provider.name) is not KEDA
+    selector = metric.metric.selector if isinstance(metric, ExternalMetric) else None
+    is_of_keda = selector is not None and KEDA.source_keys[0] in dict(selector.match_labels)
+    return is_of_keda and find_tool(provider.name) is not KEDA
 
 
 def _suggest_keda(provider: ApiProvider) -> str:
@@ -198,8 +178,8 @@ def _suggest_keda(provider: ApiProvider) -> str:
 
 def explain_api_error(
     metrics: Sequence[MetricSpec], error: str, apis: ServedApis, annotated: Collection[str] = ()
-) -> tuple[str, str]:
-    """Return what is known about the API behind an HPA's error, as the end of a sentence, and a remedy or "".
+) -> tuple[str, Remedy]:
+    """Return what is known about the API behind an HPA's error, as the end of a sentence, and any remedy.
 
     `annotated` names the metrics that have a query in the HPA's annotation.
     """
@@ -213,42 +193,76 @@ def explain_api_error(
             or not re.search(rf"(metric|failed to get) (\S+/)?{re.escape(name)}[ /:]", f"{error} ")
         ):
             continue
-        if suggest_query_fix(metric, error, annotated):
-            return "", ""  # The API never lists such a metric, and the review of the query has the next step.
+        if suggest_query_fix(metric, error, annotated).text:
+            return "", Remedy()  # The API never lists such a metric, and the review of the query has the next step.
 
         # Discovery lists the API, so a 404 is about the metric.
-        remedy = "" if any(text in error for text in NOT_INSTALLED) else suggest_fix(metric, error)
+        remedy = Remedy() if any(text in error for text in NOT_INSTALLED) else suggest_fix(metric, error)
         provider = apis.providers.get(version)
         evidence = f"; {provider} serves {api.group}" if provider else ""
         is_keda = provider is not None and find_tool(provider.name) is KEDA
         if provider and _is_taken_from_keda(metric, provider):
-            return f"{evidence}, but the metric belongs to KEDA", _suggest_keda(provider)
+            return f"{evidence}, but the metric belongs to KEDA", Remedy(_suggest_keda(provider))
         listed = apis.metrics.get(version)
         # KEDA and some other adapters list no metrics or only a placeholder, so a list is evidence, not a finding.
         if listed is not None and name not in listed and api.family != "resource" and not is_keda:
             similar = "".join(f", but it lists {other}" for other in difflib.get_close_matches(name, listed, n=1))
             evidence += f"; the API does not list {name}{similar}" if listed else "; the API lists no metrics at all"
-        if remedy and provider:
-            remedy += f"; {mention(provider.logs_command)} shows the errors of the API's server"
-        return evidence if remedy else "", remedy
-    return "", ""
+        if remedy.text and provider:
+            remedy = Remedy(
+                f"{remedy.text}; the log of the API's server has its errors", (*remedy.commands, provider.logs_command)
+            )
+        return evidence if remedy.text else "", remedy
+    return "", Remedy()
 
 
-def suggest_query_fix(metric: MetricSpec, error: str, annotated: Collection[str]) -> str:
-    """Return the next step if the error is the empty result of a query in the HPA's annotation, or ""."""
-    return _EXAMINE_QUERY if _has_query(metric, annotated) and _EMPTY_RESULT in error else ""
+def suggest_query_fix(metric: MetricSpec, error: str, annotated: Collection[str]) -> Remedy:
+    """Return the next step if the error is the empty result of a query in the HPA's annotation."""
+    return _EXAMINE_QUERY if _has_query(metric, annotated) and _EMPTY_RESULT in error else Remedy()
 
 
-def suggest_fix(metric: MetricSpec, error: str, origin: str = "") -> str:
-    """Return a fix for a metric's error, or "" if none is known. `origin` is as in `MetricExplanation`."""
+def suggest_fix(metric: MetricSpec, error: str, origin: str = "") -> Remedy:
+    """Return a fix for a metric's error, which is empty if none is known. `origin` is as in `MetricExplanation`."""
     if (api := _find_api(metric)) is None:
-        return ""
+        return Remedy()
     if "no pods returned by selector of the scale target" in error:
-        return "check the target's events for pod creation errors, and check its selector"
+        return Remedy("check the target's events for pod creation errors, and check its selector")
     if origin:
-        return ""
-    fix = next((fix for pattern, fix in _API_FIXES.items() if re.search(pattern, error)), "")
-    return fix.format(api=api, version=api.versions[-1])
+        return Remedy()
+    return next((fix for pattern, fix in _list_fixes(api).items() if re.search(pattern, error)), Remedy())
+
+
+def _list_fixes(api: MetricsApi) -> dict[str, Remedy]:
+    """Return the fix for each pattern in the error of a Kubernetes metrics API. The first match wins."""
+    return {
+        "no metrics returned from resource metrics API|no metrics returned matched known pods": Remedy(
+            "new pods take about a minute to report metrics; if a node shows <unknown>, metrics-server cannot scrape it",
+            (kubectl("top", "pods"), kubectl("top", "nodes")),
+        ),
+        "scaledObject name is not specified|exactly one ScaledObject should match": Remedy(
+            f"KEDA serves {api.group} only to its own HPAs; use a ScaledObject or an Object metric instead"
+        ),
+        "when getting metric values|rpc error|no matching metrics found": Remedy(
+            "KEDA's scaler fails; read the ScaledObject's Events and keda-operator's log",
+            (kubectl("describe", "scaledobject"),),
+        ),
+        "is forbidden": Remedy(
+            f"a cluster administrator must let the user in the message get and list all of {api.group}"
+        ),
+        "|".join(UNAVAILABLE): Remedy(
+            f"find the Service for {api.group}, and check its pods", (kubectl("get", "apiservices"),)
+        ),
+        "|".join(NOT_INSTALLED): Remedy(
+            f"{api.group} is not installed, so a cluster administrator must {api.provider}"
+        ),
+        f"{_UNKNOWN_METRIC}|{_EMPTY_RESULT}|Internal error occurred": Remedy(
+            "list the available metrics; with prometheus-adapter, test its ConfigMap or Helm values to find the cause",
+            (
+                kubectl("get", "--raw", f"/apis/{api.versions[-1]}"),
+                kubectl("hpa", "rules", "HPA", "--prometheus-url", "URL", "--prometheus-rules", "FILE"),
+            ),
+        ),
+    }
 
 
 def _find_api(metric: MetricSpec) -> MetricsApi | None:

@@ -47,7 +47,7 @@ _FIXES: Final = {
     "probe failed": "check the probe and the container's log",
 }
 """The fix for each pattern in a pod's fault. The first match wins."""
-_DEFAULT_FIX: Final = "find out why with `kubectl describe pods`"
+_DEFAULT_FIX: Final = "find out why in the pod's status and Events"
 
 
 def check_pod_count(
@@ -132,7 +132,9 @@ def check_pod_states(hpa: Autoscaler, workload: Workload, now_ns: int) -> Iterat
             text += f"; the StatefulSet has not created the other {scale.replicas - len(pods)}"
             remedy += "; unless podManagementPolicy is Parallel, one unready pod stops a StatefulSet from scaling"
         describe = kubectl("describe", f"pod/{stuck[0].pod.name}", f"--namespace={hpa.namespace}")
-        yield Finding(Code.PODS_NOT_READY, text, remedy, snippet=(describe,))
+        crashed = [item.pod.name for item in stuck if item.has_crashed]
+        logs = [kubectl("logs", f"pod/{name}", f"--namespace={hpa.namespace}", "--previous") for name in crashed[:1]]
+        yield Finding(Code.PODS_NOT_READY, text, remedy, snippet=(describe, *logs))
     if resizing := [item for item in pods if item.is_ready and "ResizePending" in item.fault]:
         reason, remedy = _describe_unready(resizing)
         text = f"{len(resizing)} of {len(pods)} pods lack the resources in their spec, which utilization is based on"
@@ -147,7 +149,7 @@ def _describe_unready(pods: Sequence[SelectedPod]) -> tuple[str, str]:
     counts = Counter(faults.values())
     name, fault = max(faults.items(), key=lambda item: counts[item[1]])
     has_crashed = any(item.has_crashed for item in pods if item.pod.name == name)
-    default = "find out why the container exits with `kubectl logs --previous`" if has_crashed else _DEFAULT_FIX
+    default = "find out why the container exits in the log of its previous run" if has_crashed else _DEFAULT_FIX
     remedy = next((fix for pattern, fix in _FIXES.items() if re.search(pattern, fault)), default)
     return f"; pod {name} reports: {fault}", remedy
 
@@ -167,6 +169,7 @@ def check_ready_pods(sync: DecidedSync, workload: Workload = UNKNOWN_WORKLOAD) -
     text = f"only {sync.ready} of {total} pods {'is' if sync.ready == 1 else 'are'} ready"
     text = text if sync.ready else f"no pod is ready (0 of {total})"
     reason, remedy = _describe_unready([item for item in workload.pods if not item.is_ready])
+    snippet = (kubectl("describe", "pods", f"--namespace={sync.hpa.namespace}"),)
     if isinstance(sync.details, SingleValueDetails) and sync.details.pods_ready is not None:
         if not sync.ready or (sync.is_above_target and sync.proposed <= sync.replicas and sync.ready < total):
             yield Finding(
@@ -174,7 +177,8 @@ def check_ready_pods(sync: DecidedSync, workload: Workload = UNKNOWN_WORKLOAD) -
                 f"{text}, and a Value target multiplies the usage ratio by the number of ready pods{reason}",
                 f"{remedy}; use an AverageValue target, which does not depend on readiness"
                 + ("" if sync.ready else suggest_safeguard(sync.hpa, "outage")),
+                snippet=snippet,
             )
     elif total and sync.replicas and not sync.ready and depends_on_pods(sync.metric):
         safeguard = suggest_safeguard(sync.hpa, "outage") if sync.proposed < sync.replicas else ""
-        yield Finding(Code.NO_READY_PODS, text + reason, remedy + safeguard)
+        yield Finding(Code.NO_READY_PODS, text + reason, remedy + safeguard, snippet=snippet)

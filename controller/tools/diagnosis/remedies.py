@@ -1,7 +1,7 @@
 """Word a fix as a request if the user's permissions rule it out. The rules themselves do not know their reader."""
 
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -11,6 +11,13 @@ from controller.tools.shell import Command
 _CLUSTER_CODES: Final = frozenset(code.value for code in Code if Trait.NEEDS_ADMINISTRATOR in code.traits)
 _CLUSTER_RESOURCES: Final = ("apiservice", "apiservices", "leases", "nodes", "resourcequota")
 """The resources in printed commands that the `edit` role cannot read or change."""
+
+
+class Remedy(NamedTuple):
+    """A fix in words, and its commands. The text never holds a command."""
+
+    text: str = ""
+    commands: tuple[Command, ...] = ()
 
 
 class Permissions(msgspec.Struct, frozen=True):

@@ -137,7 +137,8 @@ def check_paused_at_zero(
     writer = f"; field manager {workload.writer} set spec.replicas" if workload.writer else ""
     remedy = "to resume, scale the target up once"
     if workload.origin or (workload.writer and not workload.writer.startswith("kubectl")):
-        remedy += f"; if it returns to zero: {suggest_replicas_fix(hpa.spec.target, workload.writer, workload.origin)}"
+        lasting = suggest_replicas_fix(hpa.spec.target, workload.writer, workload.origin)
+        remedy += f"; if it returns to zero: {lasting.text}"
     yield Finding(
         Code.PAUSED_AT_ZERO,
         f"autoscaling is paused at zero replicas: {reason}{writer}",
@@ -253,9 +254,10 @@ def _fix_applied_replicas(hpa: Autoscaler, workload: Workload) -> tuple[str, Sni
         command = kubectl("apply", "--server-side", f"--field-manager={HANDOVER_MANAGER}", "-f", "-", stdin=body)
         return "give the field a second owner with this command, and then remove it from the manifest", (command,)
     if workload.origin:
-        return suggest_replicas_fix(target, "", workload.origin), ""
+        return suggest_replicas_fix(target, "", workload.origin)
     if workload.location:  # A manifest does not show how it is applied.
-        return "remove it; if the workload is running, see `kubectl hpa doctor` first, or the count drops to 1", ""
+        remedy = "remove it; if the workload is running, the count drops to 1 unless you follow the fix of this command"
+        return remedy, (kubectl("hpa", "doctor"),)
     remedy = "remove it from the manifest, and run this before you apply it, or that apply resets the count to 1"
     return remedy, (kubectl("apply", "set-last-applied", f"--namespace={hpa.namespace}", "-f", "FILE"),)
 

@@ -73,8 +73,8 @@ def check_reverted(
         text += format_target(hpa.spec.target)
     elif workload.origin:
         text += f"; {workload.origin} manages {format_target(hpa.spec.target)}"
-    remedy = suggest_replicas_fix(hpa.spec.target, workload.writer, workload.origin)
-    snippet: Snippet = ""
+    remedy, commands = suggest_replicas_fix(hpa.spec.target, workload.writer, workload.origin)
+    snippet: Snippet = commands
     if not workload.writer:
         remedy += "; this command shows each writer"
         snippet = build_target_snippet(hpa, "get", "--watch", "--show-managed-fields", "--output=yaml")

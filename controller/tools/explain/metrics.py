@@ -29,6 +29,7 @@ from controller.api.observed import (
 )
 from controller.api.spec import MetricSpec, Tolerance, metric_type
 from controller.tools.diagnosis.metrics_apis import suggest_fix
+from controller.tools.diagnosis.remedies import Remedy
 from controller.tools.explain.changes import format_level, get_level
 from controller.tools.explain.response import MetricExplanation, PodExplanation, QueryExplanation
 from controller.tools.formatting import (
@@ -77,8 +78,10 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
         used, pods = _explain_pods(result.grouping, metric, None, left_out)
         # The diagnosis has a more specific fix for an empty query result.
         is_empty = any(trace.series_count == 0 for trace in reading.queries)
-        remedy = "" if is_empty else suggest_fix(metric, result.error, reading.origin)
-        return replace(common, error=result.error, pods_used=used, pods=pods, remedy=remedy)
+        remedy = Remedy() if is_empty else suggest_fix(metric, result.error, reading.origin)
+        return replace(
+            common, error=result.error, pods_used=used, pods=pods, remedy=remedy.text, commands=remedy.commands
+        )
     level = get_level(inputs, decision, index)
     details = result.details
     current = format_level(level, metric, level.level) if level is not None else ""

@@ -4,9 +4,12 @@ from collections.abc import Iterator
 from typing import Any, Final, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from controller.tools.diagnosis.finding import ReportedFinding
+from controller.tools.diagnosis.remedies import Permissions
 from controller.tools.formatting import format_promql
+from controller.tools.shell import Command
 from controller.util.timestamps import parse_rfc3339
 
 
@@ -45,6 +48,7 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
         ages_s: The ages of the newest and oldest samples in seconds, or None without timestamps.
         origin: The metrics source: its name, `annotation` for an annotation query, or "" for a metrics API.
         remedy: A suggested fix for `error`, or "".
+        commands: The commands for that fix. They only read.
         queries: The Prometheus queries, if any.
         guards: For a guard, the name of the metric that it guards. A guard has no value, target or error.
     """
@@ -66,6 +70,7 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
     remedy: str = ""
     queries: tuple[QueryExplanation, ...] = ()
     guards: str = ""
+    commands: tuple[Command, ...] = ()
 
 
 class AlternativeExplanation(msgspec.Struct, frozen=True):
@@ -125,6 +130,12 @@ class Explanation(msgspec.Struct, frozen=True, rename="camel"):
     kubernetes_version: str = ""
     error: str = ""
     is_from_status: bool = msgspec.field(default=False, name="fromStatus")
+
+    def for_user(self, permissions: Permissions) -> "Explanation":
+        """Prepare the fixes for printing, as `ReportedFinding.for_user` does."""
+        reader = replace(permissions, read_only=frozenset())
+        metrics = (replace(item, remedy=reader.reword(item.remedy, commands=item.commands)) for item in self.metrics)
+        return replace(self, causes=tuple(cause.for_user(permissions) for cause in self.causes), metrics=tuple(metrics))
 
 
 PATH: Final = "/explain/{namespace}/{name}"
@@ -256,6 +267,13 @@ class ExplainResponse(msgspec.Struct, frozen=True, rename="camel", omit_defaults
     partial: str = ""
     notes: tuple[str, ...] = ()
     history: HistoryReport | None = None
+
+    def for_user(self, permissions: Permissions) -> "ExplainResponse":
+        """Prepare the fixes for printing, as `ReportedFinding.for_user` does."""
+        syncs = (
+            replace(sync, explained=sync.explained and sync.explained.for_user(permissions)) for sync in self.syncs
+        )
+        return replace(self, syncs=tuple(syncs))
 
 
 PODS_SHOWN: Final = 12

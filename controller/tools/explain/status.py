@@ -167,9 +167,17 @@ def _list_metrics(facts: Facts) -> tuple[MetricExplanation, ...]:
         spec = specs[value.name]
         if value.value is None:
             remedy = suggest_query_fix(spec, error, facts.annotated)
-            if not remedy and not facts.has_own_sources:
+            if not remedy.text and not facts.has_own_sources:
                 remedy = suggest_fix(spec, error)
-            metrics.append(MetricExplanation(value.name, metric_type(spec), error=error or "no value", remedy=remedy))
+            metrics.append(
+                MetricExplanation(
+                    value.name,
+                    metric_type(spec),
+                    error=error or "no value",
+                    remedy=remedy.text,
+                    commands=remedy.commands,
+                )
+            )
             error = ""
             continue
         current = value.format(value.value)

@@ -31,6 +31,7 @@ from controller.tools.resolver.rendering import COMPLETE_SCRAPES
 from controller.tools.resolver.resolver import NoSeriesError, Resolver
 from controller.tools.resolver.trial import NoValueError, TrialResult, TrialRunner
 from controller.tools.resolver.written import define_query, force_query
+from controller.tools.shell import kubectl, mention
 
 _PROBE_SHARE_MAX: Final = 0.1
 """The share of the target above which probes change the replica count noticeably."""
@@ -293,7 +294,7 @@ def _parse_selector(text: str) -> MetricSelector:
     matchers = parse_series_selector(text)
     names = [item.value for item in matchers if item.label == NAME and item.operator == "="]
     if not names:
-        raise UsageError(f"--metric {text!r} has no series name; `kubectl hpa metrics` lists the names")
+        raise UsageError(f"--metric {text!r} has no series name; {mention(kubectl('hpa', 'metrics'))} lists the names")
     return MetricSelector(names[0], tuple(item for item in matchers if item.label != NAME))
 
 

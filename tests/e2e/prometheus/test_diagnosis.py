@@ -271,8 +271,8 @@ async def test_metrics_server_without_ready_pods_gets_a_patch(plane: ControlPlan
         await workload.wait_for_replicas(2)
         finding = (await run_doctor(plane, namespace))[0]
     assert (finding["link"], finding["code"]) == ("metric", "api-unavailable")
-    assert f"kubectl logs -n {namespace} service/metrics-server" in finding["remedy"]
-    arguments = shlex.split(finding["snippet"])[1:]
+    assert f"kubectl logs -n {namespace} service/metrics-server" in finding["snippet"]
+    arguments = shlex.split(finding["snippet"].splitlines()[-1])[1:]
     (await run_process(find_program("kubectl"), *arguments, f"--kubeconfig={plane.admin_kubeconfig}")).checked_output()
     patched = await plane.admin.get(DEPLOYMENT.path(namespace, "metrics-server"))
     assert patched["spec"]["template"]["spec"]["containers"][0]["args"][1:] == ["--kubelet-insecure-tls"]
@@ -312,7 +312,7 @@ async def test_adapter_metric_is_diagnosed_without_a_controller(plane: ControlPl
             finding = (await run_doctor(plane, namespace))[0]
     assert finding["link"] == "metric"
     assert "serves custom.metrics.k8s.io; the API does not list request, but it lists requests" in finding["text"]
-    assert "kubectl hpa rules" in finding["remedy"]
+    assert "kubectl hpa rules" in finding["snippet"]
 
 
 async def test_keda_trigger_is_reviewed_and_a_dead_exporter_is_no_zero(plane: ControlPlane, tmp_path: Path) -> None:

@@ -31,6 +31,8 @@ from controller.util.timestamps import Now, format_rfc3339_ms
 from controller.util.version import __version__
 
 RESPONSE_BYTES_MAX: Final = 32 * 1024 * 1024
+_MODES: Final = {"frozen": "autoscaling is frozen", "shadow": "hpa-controller is in shadow mode"}
+"""The controller's own messages for these name a command, which would lack the flags that select the user's cluster."""
 _HISTORY_PODS_MAX: Final = 20_000
 """Limits the earlier syncs that a diagnosis replays, by their total number of pods."""
 
@@ -177,7 +179,8 @@ def build_report(
     which is slow for many pods. See `explain_sync` for the other arguments.
     """
     decision, result = sync.replay()
-    not_written = sync.blocked.message if sync.blocked else not_written
+    if sync.blocked:
+        not_written = _MODES.get(sync.blocked.reason, sync.blocked.message)
     report = SyncReport(
         time=format_rfc3339_ms(sync.inputs.now.wall_ns),
         replicas=decision.replicas,

@@ -1,16 +1,14 @@
 """Suggested fixes for the errors that the algorithm and the API server produce."""
 
-import argparse
-
 import pytest
 from msgspec.structs import replace
 
 from controller.algorithm.record import SyncInputs
 from controller.api.observed import ExternalReading, Pod, ReadFailure, Reading, ResourceReading
 from controller.api.spec import MetricSpec
-from controller.cli.hints import qualify_commands
 from controller.tools.diagnosis.remedies import Permissions
 from controller.tools.explain.report import explain_sync
+from controller.tools.shell import format_commands
 from tests.support.builders import (
     container,
     container_metric,
@@ -56,6 +54,7 @@ def test_suggested_fix(metric: MetricSpec, reading: Reading, pods: tuple[Pod, ..
     report = explain_sync(inputs, None, search=False)
     assert report.metrics[0].error
     remedy = report.metrics[0].remedy + "".join(cause.remedy for cause in report.causes)
+    remedy += format_commands(*report.metrics[0].commands)
     assert expected in remedy if expected else not remedy
 
 
@@ -69,5 +68,5 @@ def test_viewer_takes_the_steps_that_only_read_the_namespace(case: str, *, is_re
     metric, reading, pods, _ = CASES[case]
     inputs = SyncInputs(hpa(metric), observation(scale(1), reading, pods=pods), history((1, -15)), now())
     viewer = Permissions(is_administrator=False, read_only=frozenset(("shop",)))
-    report = qualify_commands(explain_sync(inputs, None, search=False), argparse.Namespace(), viewer)
+    report = explain_sync(inputs, None, search=False).for_user(viewer)
     assert report.metrics[0].remedy.startswith("ask ") == is_request

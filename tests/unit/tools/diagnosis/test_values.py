@@ -9,6 +9,7 @@ from controller.api.spec import MetricIdentifier
 from controller.api.status import Status
 from controller.tools.diagnosis.finding import ReportedFinding
 from controller.tools.diagnosis.metrics_apis import check_keda_provider, check_metrics_apis, explain_api_error
+from controller.tools.diagnosis.remedies import Remedy
 from controller.tools.diagnosis.snapshot import ApiProvider, DecidedSync, ServedApis
 from controller.tools.diagnosis.syncs import check_values
 from tests.support import builders as b
@@ -17,6 +18,7 @@ from tests.unit.tools.diagnosis.test_cluster import make_hpa
 from tests.unit.tools.diagnosis.test_syncs import sync
 
 AVERAGE = b.external_metric(average_milli=100)
+LOGS = "kubectl logs -n a service"
 GROWING = [3000, 3000, 3100, 3200, 3200, 3300]
 
 
@@ -57,11 +59,11 @@ def test_negative_pod_value(values: tuple[int, int], severity: str) -> None:
 @pytest.mark.parametrize(
     ("reason", "provider", "remedy", "snippet"),
     [
-        ("MissingEndpoints", ApiProvider("a", "metrics-server", "ms"), "release ms", "args:\n- --kubelet-insecure-tls"),
-        ("MissingEndpoints", ApiProvider("a", "adapter"), "kubectl logs -n a service/adapter", ""),
-        ("FailedDiscoveryCheck", ApiProvider("a", "metrics-server"), "firewalls", ""),
+        ("MissingEndpoints", ApiProvider("a", "metrics-server", "ms"), "release ms", f"{LOGS}/metrics-server"),
+        ("MissingEndpoints", ApiProvider("a", "adapter"), "read its log", f"{LOGS}/adapter"),
+        ("FailedDiscoveryCheck", ApiProvider("a", "metrics-server"), "firewalls", f"{LOGS}/metrics-server"),
         ("ServiceNotFound", ApiProvider("a", "metrics-server"), "does not exist", ""),
-        ("service unavailable", None, "kubectl get apiservice v1beta1.metrics.k8s.io", ""),
+        ("service unavailable", None, "find out why", "kubectl describe apiservice v1beta1.metrics.k8s.io"),
     ],
 )
 def test_unavailable_api_fix(reason: str, provider: ApiProvider | None, remedy: str, snippet: str) -> None:
@@ -128,7 +130,10 @@ def test_other_provider_is_the_cause_only_if_the_error_agrees(
 def test_served_api_is_not_blamed(error: str, annotated: tuple[str, ...]) -> None:
     version = "external.metrics.k8s.io/v1beta1"
     apis = ServedApis(frozenset((version,)), metrics={version: frozenset()})
-    assert explain_api_error([AVERAGE], f"unable to get external metric backlog: {error}", apis, annotated) == ("", "")
+    assert explain_api_error([AVERAGE], f"unable to get external metric backlog: {error}", apis, annotated) == (
+        "",
+        Remedy(),
+    )
 
 
 @pytest.mark.parametrize(
