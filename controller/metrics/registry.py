@@ -88,8 +88,6 @@ def build_metrics_router(
         annotated=annotated,
         configured=configured,
         prometheus=runner.server,
-        by_rules=by_rules,
-        policy=policy,
     )
 
 

@@ -18,7 +18,7 @@ from controller.metrics.client import (
     ObjectQuery,
     ResourceQuery,
 )
-from controller.metrics.options import API, DEFAULT_POLICY, PROMETHEUS, Family, QueryPolicy
+from controller.metrics.options import API, PROMETHEUS, Family
 from controller.metrics.prometheus.annotated import AnnotationMetricsClient
 from controller.metrics.prometheus.catalog import RETRY_S
 from controller.metrics.prometheus.client import PrometheusMetricsClient
@@ -112,13 +112,9 @@ class MetricsRouter:
         annotated: AnnotationMetricsClient | None = None,
         configured: ConfiguredMetricsClient | None = None,
         prometheus: PrometheusServer | None = None,
-        by_rules: PrometheusMetricsClient | None = None,
-        policy: QueryPolicy = DEFAULT_POLICY,
     ) -> None:
         """Create a router. `configured` comes first. Other queries with PromQL need `annotated`."""
-        self.policy = policy
         self.prometheus = prometheus
-        self.by_rules = by_rules
         self._ages = ages
         self._annotated = annotated
         self._configured = configured

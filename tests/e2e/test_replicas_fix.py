@@ -128,7 +128,7 @@ async def test_template_for_helm_keeps_the_count_of_the_hpa(team: Team, major: i
     await install(team, helm, tmp_path / "chart", one)
     await team.plane.kubectl("scale", "deployment/web", f"-n={team.namespace}", f"--replicas={REPLICAS}")
     await team.wait_until_ready()
-    [field] = re.findall("`(.+)`", suggest_replicas_fix(Reference("Deployment", "web", "apps/v1"), "helm", None))
+    [field] = re.findall("`(.+)`", suggest_replicas_fix(Reference("Deployment", "web", "apps/v1"), "helm", None).text)
     template = one.replace('"replicas": 1', field)
     async with keeps_ready_pods(team.plane.admin, DEPLOYMENT.path(team.namespace, "web")):
         await install(team, helm, tmp_path / "chart", f"---\n{template}")

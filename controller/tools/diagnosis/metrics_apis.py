@@ -127,9 +127,9 @@ def _fix_unavailable(version: str, reason: str, provider: ApiProvider | None) ->
     logs = provider.logs_command
     if not reason.startswith(_NO_READY_PODS):
         remedy = (
-            f"the API server gets no valid response from {provider}; read its log. After a timeout, allow traffic from the "
-            "control plane to the pods' port in firewalls and network policies, or run the pods with hostNetwork. "
-            "After a 401 or 403, check the API server's --requestheader-* and --proxy-client-* flags"
+            f"the API server gets no valid response from {provider}; read its log. After a timeout, allow traffic "
+            "from the control plane to the pods' port in firewalls and network policies, or run the pods with "
+            "hostNetwork. After a 401 or 403, check the API server's --requestheader-* and --proxy-client-* flags"
         )
         return remedy, (logs,)
     remedy = f"{provider} has no ready pod; read its log"
@@ -236,7 +236,7 @@ def _list_fixes(api: MetricsApi) -> dict[str, Remedy]:
     """Return the fix for each pattern in the error of a Kubernetes metrics API. The first match wins."""
     return {
         "no metrics returned from resource metrics API|no metrics returned matched known pods": Remedy(
-            "new pods take about a minute to report metrics; if a node shows <unknown>, metrics-server cannot scrape it",
+            "new pods take a minute to report metrics; if a node shows <unknown>, metrics-server cannot scrape it",
             (kubectl("top", "pods"), kubectl("top", "nodes")),
         ),
         "scaledObject name is not specified|exactly one ScaledObject should match": Remedy(

@@ -307,10 +307,11 @@ class _MetricReviewer:
         if isinstance(reading, ReadFailure) and reading.queries[0].series_count:
             await self._add_with_command(Code.PROMETHEUS_NO_DATA, reading.message, shape, "correct the query")
             return
-        if isinstance(self._metric, PodsMetric) and (text := await self._explain_other_pods(shape)):
+        cause = await self._explain_guard() or await self._explain_empty(shape)
+        may_read_other_pods = isinstance(self._metric, PodsMetric) and cause.code is not Code.PROMETHEUS_NO_RULE
+        if may_read_other_pods and (text := await self._explain_other_pods(shape)):
             await self._add_with_command(Code.PROMETHEUS_NO_DATA, f"{subject} {text}", shape)
             return
-        cause = await self._explain_guard() or await self._explain_empty(shape)
         await self._report_cause(f"{subject} returns no data", cause, shape)
 
     async def _explain_other_pods(self, shape: QueryShape) -> str:

@@ -88,7 +88,9 @@ async def add_reviews(
     except (CommandError, ApiError, RulesError, TimeoutError) as error:
         problem = str(error) or f"no result within {_TIMEOUT_S:g}s"
     for hpa in hpas:
-        run.reviews.setdefault(hpa.key, run.skip(hpa, problem))
+        review = run.reviews.setdefault(hpa.key, run.skip(hpa, problem))
+        if hpa.key in snapshot.reported:  # The controller's own results outrank those of this command.
+            review.observed = []
     return replace(snapshot, reviews=run.reviews, prometheus=run.prometheus)
 
 

@@ -14,7 +14,6 @@ from controller.tools.diagnosis.finding import Finding
 from controller.tools.explain.limits import describe_constraint
 from controller.tools.explain.response import MetricExplanation
 from controller.tools.formatting import format_replicas, plural
-from controller.tools.guards import describe_failing_target
 from controller.tools.summary import find_binding_effect, find_closed_guard, find_deciding_metric, find_limit
 
 _TOLERATED: Final = (Rule.WITHIN_TOLERANCE, Rule.FILLED_WITHIN_TOLERANCE)
@@ -90,9 +89,7 @@ def _list_reasons(inputs: SyncInputs, decision: Decision, metrics: Sequence[Metr
     if (effect := find_binding_effect(decision)) is not None:
         return [effect.message, effect.message.partition(" (")[0], f"the {effect.name} extension decided"]
     if limit == "guard":
-        named = describe_failing_target(inputs.observation.readings)
-        return list(filter(None, (named, find_closed_guard(inputs.autoscaler.spec, decision))))
-
+        return [find_closed_guard(inputs.autoscaler.spec, decision)]
     failed = [metric.name for metric in metrics if metric.error]
     if decision.path is Path.UNDECIDED and failed:
         blocked = (

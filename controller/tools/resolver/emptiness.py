@@ -104,16 +104,21 @@ async def _explain_mapping(resolver: Resolver, name: str, mapping: Sequence[Mapp
         return None
 
     labels = await resolver.list_labels(kept)
-    faults = []
+    faults = {}
     for item in mapping:
         label = await _find_label(resolver, kept, item, labels)
         if not label:
-            faults.append(await _describe_unmatched(resolver, kept, item))
+            faults[item.resource] = await _describe_unmatched(resolver, kept, item)
             break
         if label != item.label:
-            faults.append(f"the {item.resource} is in the label {label}, but the rule maps {item.label or 'no label'}")
+            faults[item.resource] = (
+                f"the {item.resource} is in the label {label}, but the rule maps {item.label or 'no label'}"
+            )
         kept = kept.add(item.match(label))
-    return Cause(Code.PROMETHEUS_NO_DATA, ", and ".join(faults), may_derive=True) if faults else None
+
+    # A rule provides no metric to a namespace in which it finds no series.
+    code = Code.PROMETHEUS_NO_RULE if "namespace" in faults else Code.PROMETHEUS_NO_DATA
+    return Cause(code, ", and ".join(faults.values()), may_derive=True) if faults else None
 
 
 async def _find_label(resolver: Resolver, selector: MetricSelector, item: MappedLabel, labels: Sequence[str]) -> str:

@@ -85,7 +85,7 @@ CASES = {
         {"resources": {"overrides": {"kubernetes_pod_name": {"resource": "pod"}}}},
     ),
     "elsewhere": Case(
-        ('{namespace="secret",pod="secret-0",queue="secret"} 5',), "metric prometheus-no-rule", "queue=…", 1
+        ('{namespace="secret",pod="secret-0",queue="secret"} 5',), "metric prometheus-no-rule", "holds secret", 1
     ),
     "job": Case(
         (f'{{{OWN},job="shop"}} 30',),
@@ -94,8 +94,8 @@ CASES = {
         4,
         {"metricsQuery": SUM.replace(">>}", '>>,job="shops"}')},
     ),
-    "cloud": Case(('{queue="mail"} 30',), "metric prometheus-no-rule", "no namespace label", 3, is_external=True),
-    "idle": Case((), "metric prometheus-no-rule", "scale-down is blocked", None, is_external=True),
+    "cloud": Case(('{queue="mail"} 30',), "metric prometheus-no-rule", "no such label", 3, is_external=True),
+    "idle": Case((), "metric prometheus-no-rule", "no series named idle", None, is_external=True),
     "narrow": Case(
         (f"{{{OWN}}} 30",),
         "metric prometheus-no-data",

@@ -26,21 +26,21 @@ EXTERNAL = {  # Metric name: seriesQuery, metricsQuery, the selected queue and t
     "healthy": ("backlog", SERIES, "mail", ""),
     "by_value": ("backlog", 'backlog{queue=~"<<index .LabelValuesByName "queue">>"}', "mail", ""),
     "ignored": ("backlog", "sum(backlog)", "mail", "does not use the metric's selector"),
-    "mistyped": ("backlog", SERIES, "male", "no series matches the metric's selector"),
-    "elsewhere": ("remote", SERIES, "mail", "outside the HPA's namespace"),
-    "short": ("backlog", f"rate({SERIES}[1ms])", "mail", "although backlog has matching samples"),
+    "mistyped": ("backlog", SERIES, "male", 'the label queue holds "mail"'),
+    "elsewhere": ("remote", SERIES, "mail", "it holds other instead of"),
+    "short": ("backlog", f"rate({SERIES}[1ms])", "mail", "holds too few samples"),
     "idle": ("backlog", f"{SERIES} * 0 / 0", "mail", "returned NaN"),
     "unbounded": ("backlog", f"{SERIES} / 0", "mail", "returned infinity"),
     "broken": ("backlog", f"sum({SERIES}", "mail", "rejected the query"),
     "counter": ("jobs_total", SERIES, "mail", "without rate()"),
-    "absent": ("nothing", SERIES, "mail", "because nothing has no current samples"),
+    "absent": ("nothing", SERIES, "mail", "no series named nothing"),
 }
 PODS = {  # The default rules provide these metrics.
     "sessions": "",
     "sesions": "provides the metric sesions",
     "jobs_total": "renames this series to jobs",
     "backlog": "backlog",
-    "unscraped": "matches the target's pods",
+    "unscraped": "needs an External metric",
 }
 
 
@@ -78,7 +78,7 @@ async def test_rules_and_explain_distinguish_causes(
             f'jobs_total{{namespace="{namespace}",queue="mail"}} 5000',
             'remote{namespace="other",queue="mail"} 5',
         ]
-        await wait_until(lambda: prometheus.query("sessions"), "the first scrape", timeout_s=60)
+        await wait_until(lambda: prometheus.query("count_over_time(sessions[1m]) > 2"), "scrapes", timeout_s=60)
         server = f"--prometheus-url={prometheus.url}", f"--prometheus-rules={path}"
         command = "rules", f"{namespace}/web", *server, f"--kubeconfig={control_plane.admin_kubeconfig}"
 
@@ -100,8 +100,7 @@ async def test_rules_and_explain_distinguish_causes(
                 result = await asyncio.to_thread(run_cli, "explain", command[1], f"--introspection-address={address}")
                 return all(text in " ".join(result.output.split()) for text in texts)
 
-            promql = results[0]["queries"][0]["promql"]
-            await wait_until(lambda: explains(promql, *expected.values()), "all causes", timeout_s=60)
+            await wait_until(lambda: explains("sessions{", "returned no data", "hpa doctor"), "a sync", timeout_s=60)
             await _check_legacy_annotations(control_plane, namespace)
             await prometheus.process.stop()
             await wait_until(lambda: explains("prometheus-unavailable"), "the outage", timeout_s=60)

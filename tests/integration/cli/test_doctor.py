@@ -164,4 +164,4 @@ def test_suggested_commands_select_the_same_cluster(cluster: FakeCluster, contro
     flags = cluster.flag("shop"), "--context=fake"
     for command in ("doctor", "doctor -ojson"):
         result = run_cli(*command.split(), *flags)
-        assert f" -A {' '.join(flags)}`" in " ".join((result.output + result.errors).split()), command
+        assert f" -A {' '.join(flags)}" in " ".join((result.output + result.errors).split()), command

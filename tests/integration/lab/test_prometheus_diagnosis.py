@@ -34,7 +34,7 @@ async def run(harness: Harness, *arguments: str, is_verbatim: bool = False) -> s
         (
             "selector-silently-ignored",
             'selector (queue="mail")',
-            """--metric='backlog{queue="mail"}' --dry-run""",
+            "add <<.LabelMatchers>>",  # No series has that label, so a derived query would be empty.
             "sum(backlog) by (queue)",
         ),
     ],

@@ -114,7 +114,9 @@ async def test_command_promises_a_change_only_with_an_installation(*, is_install
 @pytest.mark.parametrize(("query", "is_kept"), [("sum(depth)", False), ("sum(depth{<<.LabelMatchers>>})", True)])
 async def test_wrong_value_withdraws_the_advice_to_raise_the_maximum(query: str, *, is_kept: bool) -> None:
     _, review = await review_query(EXPORTER, query)
-    symptom = Finding(Code.FAR_FROM_TARGET, "far above its target", "raise maxReplicas", about="shop/web")
+    symptom = Finding(
+        Code.FAR_FROM_TARGET, "far above its target", "raise maxReplicas", link="response", about="shop/web"
+    )
     assert (symptom in apply_reviews([symptom], {symptom.about: review})) == is_kept
 
 
@@ -210,7 +212,7 @@ async def test_hostile_label_values_survive_the_choices_of_create_and_its_query(
         ({"namespace": "a", "exported_namespace": "shop"}, "", "namespace is in the label exported_namespace"),
         ({"namespace": "a", "job": "shop"}, "", "it holds a instead of shop"),
         ({"queue": "post"}, "", 'the label queue holds "post"'),
-        ({}, " > 99", "a comparison"),
+        ({}, " >= 99", "a comparison"),
         ({}, " and on () lost", "no series named lost"),
     ],
 )

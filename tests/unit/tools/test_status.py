@@ -159,7 +159,7 @@ def test_distant_end_of_a_pause_has_a_date() -> None:
     assert " at 2099-01-01T00:00:0" in next(iter(format_alternatives(explain_sync(sync.inputs, None))))
 
 
-@pytest.mark.parametrize(("annotated", "step"), [((), "prometheus-adapter"), (("backlog",), "kubectl hpa doctor")])
+@pytest.mark.parametrize(("annotated", "step"), [((), "prometheus-adapter"), (("backlog",), "the query")])
 def test_empty_result_of_an_annotated_query_is_no_fault_of_an_adapter(annotated: tuple[str, ...], step: str) -> None:
     [sync] = run_syncs(b.hpa(BACKLOG), 3, [[b.series()]])
     [metric] = explain_status(replace(read_facts(sync), annotated=annotated)).metrics

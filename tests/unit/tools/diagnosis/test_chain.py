@@ -98,7 +98,7 @@ def test_events_replace_the_history(rescales: tuple[PostedEvent, ...], codes: li
     ],
 )
 def test_fix_names_the_object_to_change(manager: str, metadata: dict[str, Any], fix: str) -> None:
-    assert fix in suggest_replicas_fix(Reference("Deployment", "web", "apps/v1"), manager, find_origin(metadata))
+    assert fix in suggest_replicas_fix(Reference("Deployment", "web", "apps/v1"), manager, find_origin(metadata)).text
 
 
 def test_fix_for_generated_hpa_points_at_its_owner() -> None:
@@ -131,7 +131,7 @@ def test_metric_of_another_adapter_is_recognized() -> None:
         ({"containerStatuses": [{"state": {"waiting": {"reason": "ImagePullBackOff"}}}]}, -60, "pull secret"),
         ({"conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]}, -60, "add nodes"),
         ({"containerStatuses": [{"state": {"waiting": {"reason": "ContainerCreating"}}}]}, -60, ""),
-        ({}, -600, "kubectl describe"),
+        ({}, -600, "find out why"),
     ],
 )
 def test_unready_pod_is_reported_with_its_fault(status: dict[str, Any], since_s: int, expected: str) -> None:
