@@ -317,7 +317,7 @@ def build_values(image: str, *, is_shadow: bool, is_own_cluster: bool) -> dict[s
 
 def wait_for_api_services(cluster: Cluster) -> None:
     """Wait until the demo's APIServices are available, or raise `DemoError` with the API server's reason."""
-    announce("Waiting until the API server reaches port 6443 of the pod, which a firewall can prevent")
+    announce("Waiting until the API server reaches port 10250 of the pod, which a firewall can prevent")
 
     def describe_problems() -> str:
         items = [item for item in cluster.get("apiservices", RELEASE_SELECTOR).get("items", ()) if is_demo_object(item)]

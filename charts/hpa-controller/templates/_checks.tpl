@@ -1,6 +1,5 @@
 {{/* Reject combinations of values that the schema cannot check. */}}
 {{- define "hpa-controller.checks" -}}
-{{- include "hpa-controller.checks.removed" . -}}
 {{- include "hpa-controller.checks.names" . -}}
 {{- include "hpa-controller.checks.election" . -}}
 {{- include "hpa-controller.checks.identity" . -}}
@@ -67,25 +66,25 @@
 
 {{- define "hpa-controller.checks.sources" -}}
 {{- $prometheus := .Values.prometheus -}}
+{{- if and $prometheus.url (not (regexMatch "^https?://[^ ]+$" $prometheus.url)) -}}
+{{- fail "prometheus.url must start with http:// or https://, and contain no spaces. Example: http://prometheus-operated.monitoring.svc:9090." -}}
+{{- end -}}
 {{- $sources := list -}}
 {{- range $family, $names := .Values.metricsSources -}}{{- $sources = concat $sources $names -}}{{- end -}}
 {{- if and (has "prometheus" $sources) (not $prometheus.url) -}}
-{{- fail "prometheus.url is required when there are rules or metricsSources includes prometheus. Example: http://prometheus-operated.monitoring:9090." -}}
+{{- fail "prometheus.url is required when there are rules or metricsSources includes prometheus. Example: http://prometheus-operated.monitoring.svc:9090." -}}
 {{- end -}}
-{{- if and (has "prometheus" $sources) (not $prometheus.rules) (not $prometheus.existingRulesConfigMap) -}}
-{{- fail "the prometheus source needs rules that map series to metrics. Set rules or prometheus.existingRulesConfigMap." -}}
+{{- if and (has "prometheus" $sources) (not .Values.rules) -}}
+{{- fail "the prometheus source needs rules that map series to metrics. Set rules." -}}
 {{- end -}}
 {{- if and (or $prometheus.queries $prometheus.queryNamespaceLabel $prometheus.queryMatchers) (not $prometheus.url) -}}
-{{- fail "prometheus.queries, prometheus.queryNamespaceLabel and prometheus.queryMatchers require prometheus.url. Example: http://prometheus-operated.monitoring:9090." -}}
+{{- fail "prometheus.queries, prometheus.queryNamespaceLabel and prometheus.queryMatchers require prometheus.url. Example: http://prometheus-operated.monitoring.svc:9090." -}}
 {{- end -}}
-{{- $rules := $prometheus.rules | default dict -}}
+{{- $rules := .Values.rules | default dict -}}
 {{- if and (pick $rules "rules" "externalRules" "resourceRules") (omit $rules "rules" "externalRules" "resourceRules") -}}
 {{- fail "the Prometheus rules mix two formats. Use either default, custom, external and resource, or rules, externalRules and resourceRules." -}}
 {{- end -}}
-{{- if and $prometheus.rules $prometheus.existingRulesConfigMap -}}
-{{- fail "rules and prometheus.existingRulesConfigMap are mutually exclusive. Remove one of them." -}}
-{{- end -}}
-{{- if and (or $prometheus.rules $prometheus.existingRulesConfigMap) (not (has "prometheus" $sources)) -}}
+{{- if and .Values.rules (not (has "prometheus" $sources)) -}}
 {{- fail "Prometheus rules are set but unused. Add prometheus to a family in metricsSources." -}}
 {{- end -}}
 {{- if and (or $prometheus.auth.existingSecret $prometheus.tls.existingSecret $prometheus.headers) (not $prometheus.url) -}}
@@ -111,17 +110,11 @@
 {{- if and .Values.metrics.tlsSecretName (not .Values.metrics.secure) -}}
 {{- fail "metrics.tlsSecretName is set, but /metrics would be served without TLS. Set metrics.secure=true or remove the Secret name." -}}
 {{- end -}}
-{{- if and .Values.metrics.secure .Values.prometheus.podMonitor.enabled -}}
-{{- fail "a PodMonitor cannot verify the certificate used by metrics.secure. Use prometheus.serviceMonitor instead." -}}
-{{- end -}}
 {{- if eq (int .Values.metrics.port) (int .Values.health.port) -}}
 {{- fail (printf "metrics.port and health.port are both %d. Use different ports." (int .Values.metrics.port)) -}}
 {{- end -}}
 {{- if and (or (eq (int .Values.metrics.port) 8082) (eq (int .Values.health.port) 8082)) (not (contains "--introspection-bind-address" (join " " .Values.extraArgs))) -}}
 {{- fail "port 8082 is used by the introspection endpoints. Change metrics.port or health.port, or set --introspection-bind-address in extraArgs." -}}
-{{- end -}}
-{{- if and .Values.prometheus.serviceMonitor.enabled .Values.prometheus.podMonitor.enabled -}}
-{{- fail "prometheus.serviceMonitor and prometheus.podMonitor would scrape the same pods twice. Enable only one of them." -}}
 {{- end -}}
 {{- if and .Values.networkPolicy.enabled (not .Values.networkPolicy.apiServerCidrs) -}}
 {{- fail "the NetworkPolicy would block the API server. Set networkPolicy.apiServerCidrs to the addresses from `kubectl get endpointslices -n default -l kubernetes.io/service-name=kubernetes`." -}}
@@ -141,8 +134,7 @@
 {{- end -}}
 
 {{- define "hpa-controller.checks.arguments" -}}
-{{- $reserved := dict "feature-gates" "featureGates" "prometheus-nan-as-zero" "prometheus.nanAsZero" "shadow" "shadow" "shard" "shards" "total-shards" "shards" "leader-elect" "leaderElect" "leader-elect-resource-name" "leaderElectResourceName" "leader-elect-resource-namespace" "leaderElectResourceNamespace" "scale-reads" "scaleReads" "modes-configmap" "modesConfigMap" "namespaces" "namespaces" "metrics-source" "metricsSources" "prometheus-url" "prometheus.url" "allow-query-annotations" "prometheus.queryAnnotations" "query-namespace-label" "prometheus.queryNamespaceLabel" "query-matcher" "prometheus.queryMatchers" "prometheus-queries" "prometheus.queries" "prometheus-rules" "rules" "metrics-bind-address" "metrics.port" "health-probe-bind-address" "health.port" "metrics-secure" "metrics.secure" "metrics-cert-dir" "metrics.tlsSecretName" "metrics-api-bind-address" "metricsApi.port" "metrics-api-cert-dir" "metricsApi.tls" "metrics-api-groups" "metricsApi.custom or metricsApi.external" "log-level" "logLevel" "log-format" "logFormat" -}}
-{{- range $value, $flag := include "hpa-controller.plainFlags" . | fromYaml -}}{{- $_ := set $reserved $flag $value -}}{{- end -}}
+{{- $reserved := dict "safeguards" "safeguards" "feature-gates" "featureGates" "prometheus-nan-as-zero" "prometheus.nanAsZero" "shadow" "shadow" "shard" "shards" "total-shards" "shards" "leader-elect" "leaderElect" "leader-elect-resource-name" "leaderElectResourceName" "leader-elect-resource-namespace" "leaderElectResourceNamespace" "scale-reads" "scaleReads" "modes-configmap" "modesConfigMap" "namespaces" "namespaces" "metrics-source" "metricsSources" "prometheus-url" "prometheus.url" "allow-query-annotations" "prometheus.queryAnnotations" "query-namespace-label" "prometheus.queryNamespaceLabel" "query-matcher" "prometheus.queryMatchers" "prometheus-queries" "prometheus.queries" "prometheus-rules" "rules" "metrics-bind-address" "metrics.port" "health-probe-bind-address" "health.port" "metrics-secure" "metrics.secure" "metrics-cert-dir" "metrics.tlsSecretName" "metrics-api-bind-address" "metricsApi.port" "metrics-api-cert-dir" "metricsApi.tls" "metrics-api-groups" "metricsApi.custom or metricsApi.external" "log-level" "logLevel" "log-format" "logFormat" -}}
 {{- if .Values.prometheus.auth.existingSecret -}}
 {{- range list "token-file" "username" "password-file" -}}{{- $_ := set $reserved (print "prometheus-" .) "prometheus.auth" -}}{{- end -}}
 {{- end -}}

@@ -6,23 +6,31 @@ Afterwards there are no nulls, and all values in "hpa-controller.fallbacks" exis
 */}}
 {{- define "hpa-controller.setDefaults" -}}
 {{- include "hpa-controller.fillDefaults" (list .Values (include "hpa-controller.fallbacks" . | fromYaml)) -}}
-{{- with .Values.rules -}}
-{{- if and $.Values.prometheus.rules (not (deepEqual . $.Values.prometheus.rules)) -}}
-{{- fail "rules and prometheus.rules are mutually exclusive. Remove prometheus.rules, which is deprecated." -}}
-{{- end -}}
-{{- $_ := set $.Values.prometheus "rules" . -}}
-{{- end -}}
 {{- /* `--reuse-values` keeps the options of the removed http-json source. */ -}}
 {{- with .Values.metricsSourceOptions -}}{{- $_ := unset . "http-json" -}}{{- end -}}
+{{- /* This comes before all other checks, which a removed value could fail with a misleading message. */ -}}
+{{- include "hpa-controller.checks.removed" . -}}
 {{- include "hpa-controller.defaultSources" .Values -}}
+{{- include "hpa-controller.defaultPort" . -}}
+{{- end -}}
+
+{{/* Keep the port of an installed release, because a firewall may depend on it. Before 0.6, the default was 6443. */}}
+{{- define "hpa-controller.defaultPort" -}}
+{{- if and .Values.metricsApi.enabled (not .Values.metricsApi.port) -}}
+{{- $port := 10250 -}}
+{{- with lookup "v1" "Service" .Release.Namespace (include "hpa-controller.metricsApi.name" .) -}}
+{{- $port = (first .spec.ports).port -}}
+{{- end -}}
+{{- $_ := set .Values.metricsApi "port" $port -}}
+{{- end -}}
 {{- end -}}
 
 {{/* If there are rules that no family uses, read the families without a configured source from Prometheus first. */}}
 {{- define "hpa-controller.defaultSources" -}}
-{{- $rules := .prometheus.rules | default dict -}}
+{{- $rules := .rules | default dict -}}
 {{- $listed := list -}}
 {{- range .metricsSources -}}{{- $listed = concat $listed . -}}{{- end -}}
-{{- if and (or $rules .prometheus.existingRulesConfigMap) (not (has "prometheus" $listed)) -}}
+{{- if and $rules (not (has "prometheus" $listed)) -}}
 {{- range $family, $hasRules := dict "custom" true "external" true "resource" (or $rules.resource $rules.resourceRules) -}}
 {{- if and $hasRules (not (get $.metricsSources $family)) -}}
 {{- $_ := set $.metricsSources $family (list "prometheus" "api") -}}
@@ -54,7 +62,6 @@ commonLabels: {}
 replicaCount: 2
 shards: 1
 leaderElect: true
-concurrentHorizontalPodAutoscalerSyncs: 64
 scaleReads: cache
 metricsSources: {}
 prometheus:
@@ -62,11 +69,10 @@ prometheus:
   auth: {tokenKey: token, passwordKey: password}
   tls: {caKey: ca.crt}
   serviceMonitor: {}
-  podMonitor: {}
   prometheusRules: {alertLabels: {}, disabled: []}
 grafanaDashboard: {}
 metrics: {port: 8080}
-metricsApi: {createApiServices: true, port: 6443, tls: {certManager: {}}}
+metricsApi: {createApiServices: true, tls: {certManager: {}}}
 health: {port: 8081}
 service: {}
 logLevel: info

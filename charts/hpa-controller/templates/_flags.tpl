@@ -1,26 +1,3 @@
-{{/* Values that map directly to a flag. Each value is the flag's name in camelCase. */}}
-{{- define "hpa-controller.plainFlags" -}}
-emulatedVersion: emulated-version
-horizontalPodAutoscalerSyncPeriod: horizontal-pod-autoscaler-sync-period
-horizontalPodAutoscalerDownscaleStabilization: horizontal-pod-autoscaler-downscale-stabilization
-horizontalPodAutoscalerTolerance: horizontal-pod-autoscaler-tolerance
-horizontalPodAutoscalerCpuInitializationPeriod: horizontal-pod-autoscaler-cpu-initialization-period
-horizontalPodAutoscalerInitialReadinessDelay: horizontal-pod-autoscaler-initial-readiness-delay
-concurrentHorizontalPodAutoscalerSyncs: concurrent-horizontal-pod-autoscaler-syncs
-algorithm: algorithm
-safeguards: safeguards
-statusUpdateBudget: status-update-budget
-syncLogMib: sync-log-mib
-minSyncPeriod: min-sync-period
-kubeApiQps: kube-api-qps
-kubeApiBurst: kube-api-burst
-foreignWriterSilencePeriods: foreign-writer-silence-periods
-maxSampleAge: max-sample-age
-leaderElectLeaseDuration: leader-elect-lease-duration
-leaderElectRenewDeadline: leader-elect-renew-deadline
-leaderElectRetryPeriod: leader-elect-retry-period
-{{- end -}}
-
 {{/* Format a scalar. Helm parses numbers as floats and would print one million as 1e+06. */}}
 {{- define "hpa-controller.scalar" -}}
 {{- if and (kindIs "float64" .) (eq (float64 (int64 .)) .) }}{{ int64 . }}{{ else }}{{ . }}{{ end -}}
@@ -28,11 +5,8 @@ leaderElectRetryPeriod: leader-elect-retry-period
 
 {{/* The arguments of `hpa-controller run`, as a YAML list. */}}
 {{- define "hpa-controller.flags" -}}
-{{- range $key, $flag := include "hpa-controller.plainFlags" . | fromYaml }}
-{{- /* An unset value formats as "" and is skipped. Zero formats as "0" and is kept. */}}
-{{- with include "hpa-controller.scalar" (get $.Values $key) }}
-- {{ printf "--%s=%s" $flag . | quote }}
-{{- end }}
+{{- with .Values.safeguards }}
+- {{ printf "--safeguards=%s" . | quote }}
 {{- end }}
 {{- if .Values.featureGates }}
 {{- $gates := list }}
@@ -111,7 +85,7 @@ leaderElectRetryPeriod: leader-elect-retry-period
 - "--prometheus-queries=/etc/hpa-controller/queries/queries.json"
 {{- end }}
 {{- if include "hpa-controller.rulesConfigMap" . }}
-- "--prometheus-rules=/etc/hpa-controller/metrics-rules/{{ if (.Values.prometheus.rules).existing }}config{{ else }}rules{{ end }}.yaml"
+- "--prometheus-rules=/etc/hpa-controller/metrics-rules/{{ if (.Values.rules).existing }}config{{ else }}rules{{ end }}.yaml"
 {{- end }}
 - {{ printf "--metrics-bind-address=:%d" (int .Values.metrics.port) | quote }}
 - {{ printf "--health-probe-bind-address=:%d" (int .Values.health.port) | quote }}

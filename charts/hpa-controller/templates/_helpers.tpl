@@ -92,16 +92,6 @@ app.kubernetes.io/part-of: hpa-controller
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
-{{/* Tolerations for the controller pods and the `helm test` pod. */}}
-{{- define "hpa-controller.tolerations" -}}
-{{- $tolerations := .Values.tolerations -}}
-{{- if .Values.tolerateControlPlane -}}
-{{- $controlPlane := dict "key" "node-role.kubernetes.io/control-plane" "operator" "Exists" "effect" "NoSchedule" -}}
-{{- $tolerations = prepend $tolerations $controlPlane -}}
-{{- end -}}
-{{- with $tolerations -}}{{- toYaml . -}}{{- end -}}
-{{- end -}}
-
 {{- define "hpa-controller.image" -}}
 {{- $repository := list .Values.image.registry .Values.image.repository | compact | join "/" -}}
 {{- if .Values.image.digest -}}
@@ -113,11 +103,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 
 {{/* The name of the ConfigMap with the Prometheus metric rules, or nothing. */}}
 {{- define "hpa-controller.rulesConfigMap" -}}
-{{- if .Values.prometheus.existingRulesConfigMap -}}
-{{- .Values.prometheus.existingRulesConfigMap -}}
-{{- else if (.Values.prometheus.rules).existing -}}
-{{- .Values.prometheus.rules.existing -}}
-{{- else if .Values.prometheus.rules -}}
+{{- if (.Values.rules).existing -}}
+{{- .Values.rules.existing -}}
+{{- else if .Values.rules -}}
 {{- include "hpa-controller.suffixedName" (list . "metrics-rules") -}}
 {{- end -}}
 {{- end -}}

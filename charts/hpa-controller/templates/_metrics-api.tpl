@@ -15,7 +15,7 @@ unless another server provides it. Adding a query or a rule therefore never remo
 {{- $prometheus := .Values.prometheus -}}
 {{- $isSharded := gt (int .Values.shards) 1 -}}
 {{- $hasAnnotations := and $prometheus.url $prometheus.queryAnnotations (not $isSharded) -}}
-{{- $rules := $prometheus.rules | default dict -}}
+{{- $rules := .Values.rules | default dict -}}
 {{- /* The rules in an existing ConfigMap are unknown, so they may include external rules. */ -}}
 {{- $lacksExternalRules := and $rules (not (or $rules.existing $rules.external $rules.externalRules)) -}}
 {{- range $family := list "custom" "external" -}}

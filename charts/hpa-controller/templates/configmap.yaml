@@ -1,5 +1,5 @@
 {{- include "hpa-controller.setDefaults" . -}}
-{{- if and .Values.prometheus.rules (not (.Values.prometheus.rules).existing) }}
+{{- if and .Values.rules (not (.Values.rules).existing) }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -9,8 +9,8 @@ metadata:
     {{- include "hpa-controller.labels" . | nindent 4 }}
 data:
   rules.yaml: |
-    # Helm value: {{ if .Values.rules }}rules{{ else }}prometheus.rules{{ end }}
-    {{- toYaml .Values.prometheus.rules | nindent 4 }}
+    # Helm value: rules
+    {{- toYaml .Values.rules | nindent 4 }}
 {{- end }}
 {{- with .Values.prometheus.queries }}
 ---

@@ -38,11 +38,11 @@ spec:
     metadata:
       labels:
         {{- include "hpa-controller.labelsWith" (list . (merge (dict) $shard.selector (.Values.podLabels | default dict))) | nindent 8 }}
-      {{- if or .Values.prometheus.rules .Values.prometheus.queries .Values.podAnnotations }}
+      {{- if or .Values.rules .Values.prometheus.queries .Values.podAnnotations }}
       annotations:
-        {{- if .Values.prometheus.rules }}
+        {{- if .Values.rules }}
         # Rules and queries are loaded at startup, so a change has to restart the pods.
-        checksum/metrics-rules: {{ toJson .Values.prometheus.rules | sha256sum }}
+        checksum/metrics-rules: {{ toJson .Values.rules | sha256sum }}
         {{- end }}
         {{- with .Values.prometheus.queries }}
         checksum/queries: {{ toJson . | sha256sum }}
@@ -157,9 +157,9 @@ spec:
       affinity:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with include "hpa-controller.tolerations" . }}
+      {{- with .Values.tolerations }}
       tolerations:
-        {{- . | nindent 8 }}
+        {{- toYaml . | nindent 8 }}
       {{- end }}
       topologySpreadConstraints:
         {{- if .Values.topologySpreadConstraints }}

@@ -18,9 +18,6 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "hpa-controller.selectorLabels" . | replace "component: controller" "component: test" | nindent 14 }}
-        {{- with .Values.networkPolicy.healthFrom }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
       ports:
         - port: health
           protocol: TCP

@@ -118,7 +118,7 @@ async def test_cert_manager_fills_the_mounted_secret_and_injects_its_ca(helm: He
         (enable() | {"shards": 2}, "Set metricsApi.custom=false"),
         (enable(port=8080), "already used"),
         (enable() | {"hostNetwork": True}, "conflicts with the API server or the kubelet"),
-        (enable(port=10250) | {"hostNetwork": True}, "conflicts with the API server or the kubelet"),
+        (enable(port=6443) | {"hostNetwork": True}, "conflicts with the API server or the kubelet"),
         (enable(tls={"certManager": {"issuerRef": {"name": "internal"}}}), "issuerRef needs"),
         (enable(tls={"certManager": {"enabled": True, "issuerRef": {"kind": "Issuer"}}}), "issuerRef needs"),
         (enable(tls={"secretName": "own"}), "cannot read ca.crt"),

@@ -60,7 +60,7 @@ async def test_pods_are_admitted_with_gke_settings_and_the_restricted_standard(
     values = {
         "shadow": True,
         "prometheus": {"url": "http://prometheus:9090"},
-        "metricsApi": {"enabled": True, "custom": True, "createApiServices": False, "port": 10250},
+        "metricsApi": {"enabled": True, "custom": True, "createApiServices": False},
     }
     await helm.apply("install", RELEASE, restricted, values)
     await assert_pod_admitted(control_plane, restricted)
@@ -80,7 +80,7 @@ async def test_install_upgrade_rollback_and_uninstall(control_plane: ControlPlan
     admin = control_plane.admin
     namespace = restricted
     notes = await helm.apply("install", RELEASE, namespace, {})
-    assert f"kubectl -n {namespace} get lease {RELEASE}" in notes
+    assert "This release scales your workloads" in notes
     assert await installed_kinds(control_plane, namespace) == BASE_KINDS | RBAC_KINDS
     await assert_pod_admitted(control_plane, namespace)
 
@@ -98,7 +98,7 @@ async def test_install_upgrade_rollback_and_uninstall(control_plane: ControlPlan
     notes = await helm.apply("upgrade", RELEASE, namespace, SHADOW)
     assert "shadow mode" in notes
     objects = await list_release_objects(admin, RELEASE, namespace)
-    shadow_kinds = BASE_KINDS | {"ClusterRole", "ClusterRoleBinding", "PodMonitor", "PrometheusRule"}
+    shadow_kinds = BASE_KINDS | {"ClusterRole", "ClusterRoleBinding", "ServiceMonitor", "PrometheusRule"}
     assert {name.partition("/")[0] for name in objects} == shadow_kinds
     assert "--shadow" in controller_flags(objects[f"Deployment/{RELEASE}"])
     (role,) = (item for name, item in objects.items() if name.startswith("ClusterRole/"))
@@ -153,7 +153,8 @@ async def test_numeric_and_boolean_names_stay_strings(control_plane: ControlPlan
         "fullnameOverride": "on",
         "terminationGracePeriodSeconds": 1_000_000,
         "metricsSources": {"custom": ["prometheus"]},
-        "prometheus": EVERYTHING["prometheus"] | {"url": "http://prometheus:9090", "existingRulesConfigMap": "1e3"},
+        "prometheus": EVERYTHING["prometheus"] | {"url": "http://prometheus:9090"},
+        "rules": {"existing": "1e3"},
         "metrics": {"secure": True, "tlsSecretName": "2048"},
         "networkPolicy": EVERYTHING["networkPolicy"] | {"additionalEgress": [{}]},
     }

@@ -71,7 +71,7 @@ def parse_options(manifests: Manifests) -> Options:
 
 
 async def test_defaults_parse_and_equal_the_values_file(helm: Helm, defaults: Manifests) -> None:
-    assert "--concurrent-horizontal-pod-autoscaler-syncs=64" in check_flags(defaults)
+    check_flags(defaults)
     assert await helm.template({}, "--values", CHART / "values.yaml") == defaults
 
 
@@ -125,26 +125,9 @@ def test_examples_are_found_in_blocks_heredocs_and_commands() -> None:
     assert any(example.options for example in EXAMPLES.values())
 
 
-async def test_scalar_values_become_flags_of_the_same_name(helm: Helm) -> None:
-    values = {
-        "emulatedVersion": 1.36,
-        "kubeApiQps": 0.5,
-        "kubeApiBurst": 1_000_000,
-        "foreignWriterSilencePeriods": 0,
-        "horizontalPodAutoscalerTolerance": 0,
-        "horizontalPodAutoscalerDownscaleStabilization": "1m",
-        "horizontalPodAutoscalerCpuInitializationPeriod": "2m",
-        "horizontalPodAutoscalerInitialReadinessDelay": "0s",
-        "leaderElectLeaseDuration": "30s",
-        "leaderElectRenewDeadline": "20s",
-        "leaderElectRetryPeriod": "3s",
-        "maxSampleAge": "2m",
-    }
-    expected = {f"--{re.sub('(?=[A-Z])', '-', key).lower()}={value}" for key, value in values.items()}
-    assert expected <= set(check_flags(await helm.template(values)))
-    assert expected <= set(
-        check_flags(await helm.template({}, *(f"--set={key}={value}" for key, value in values.items())))
-    )
+async def test_flags_of_kube_controller_manager_are_accepted(helm: Helm) -> None:
+    flags = ["--horizontal-pod-autoscaler-tolerance=0", "--kube-api-qps=5", "--leader-elect-lease-duration=30s"]
+    assert set(flags) <= set(check_flags(await helm.template({"extraArgs": flags})))
 
 
 @pytest.mark.parametrize(
@@ -191,7 +174,6 @@ async def test_pod_values_reach_the_pod_spec(helm: Helm) -> None:
         "image": {"registry": "registry.example/team", "tag": "v1"},
         "extraVolumes": [{"name": "data", "emptyDir": {}}],
         "extraVolumeMounts": [{"name": "data", "mountPath": "/data"}],
-        "tolerateControlPlane": True,
         "tolerations": [{"key": "lab"}],
     }
     manifests = await helm.template(values)
@@ -203,7 +185,7 @@ async def test_pod_values_reach_the_pod_spec(helm: Helm) -> None:
     assert find(manifests, "Deployment")["spec"]["strategy"]["rollingUpdate"]["maxSurge"] == 0
     for spec in (pod, find(manifests, "Pod")["spec"]):
         assert spec["containers"][0]["image"] == "registry.example/team/hpa-controller:v1"
-        assert [item["key"] for item in spec["tolerations"]] == ["node-role.kubernetes.io/control-plane", "lab"]
+        assert [item["key"] for item in spec["tolerations"]] == ["lab"]
 
 
 async def test_common_labels_apply_everywhere_but_cannot_break_selectors(helm: Helm) -> None:
@@ -248,17 +230,6 @@ async def test_only_applicable_alerts_are_rendered(helm: Helm, setting: str, omi
     assert rules == [alert for alert in ALERTS if alert["alert"] not in omitted]
 
 
-async def test_job_label_is_replaced_only_on_upstream_metrics(helm: Helm) -> None:
-    (endpoint,) = find(await helm.template(EVERYTHING), "ServiceMonitor")["spec"]["endpoints"]
-    assert "relabelings" not in endpoint
-    (rule,) = endpoint["metricRelabelings"]
-    assert (rule["targetLabel"], rule["replacement"]) == ("job", "kube-controller-manager")
-    upstream = ["horizontal_pod_autoscaler_controller_reconciliations_total", "workqueue_depth"]
-    assert [
-        name for name in (*upstream, "up", "hpa_controller_leading") if re.fullmatch(rule["regex"], name)
-    ] == upstream
-
-
 async def test_chart_works_as_a_conditional_dependency(helm: Helm, defaults: Manifests, tmp_path: Path) -> None:
     shutil.copytree(CHART, tmp_path / "charts" / CHART.name)
     dependency = {"name": CHART.name, "version": "*", "condition": "hpa-controller.enabled"}
@@ -278,9 +249,9 @@ async def test_invalid_service_name_requires_fullname_override(helm: Helm, relea
 INVALID_SETTINGS = {
     "replicas=2": "replicas",
     "replicaCount=two": "replicaCount",
-    "emulatedVersion=1.28": "emulatedVersion",
-    "kubeApiQps=fast": "kubeApiQps",
-    "horizontalPodAutoscalerSyncPeriod=15": "horizontalPodAutoscalerSyncPeriod",
+    "prometheus.url=prometheus.monitoring:9090": "must start with http:// or https://",
+    "kubeApiQps=5": "use --kube-api-qps in extraArgs",
+    "prometheus.existingRulesConfigMap=x": "use rules.existing, but first copy",
     "featureGates.Unknown=true": "featureGates",
     "namespaces={Shop}": "namespaces",
     "leaderElect=false": "replicaCount=1",
@@ -296,24 +267,20 @@ INVALID_SETTINGS = {
     "prometheus.queryMatchers.cluster=eu": "prometheus.url",
     "rules.default=true": "prometheus.url",
     "rules.default=true,metricsSources.custom={api},metricsSources.external={api}": "unused",
-    "prometheus.url=http://p,prometheus.existingRulesConfigMap=x,rules.rules[0].seriesQuery=up": "mutually exclusive",
-    "rules.default=true,prometheus.rules.default=false": "mutually exclusive",
     "prometheus.url=http://p,rules.default=true,rules.rules[0].seriesQuery=up": "two formats",
     "prometheus.auth.existingSecret=x": "prometheus.url",
     "prometheus.auth.username=x": "auth.existingSecret",
     "prometheus.tls.clientCertificate=true": "tls.existingSecret",
-    "prometheus.serviceMonitor.enabled=true,prometheus.podMonitor.enabled=true": "twice",
     "prometheus.prometheusRules.disabled={Typo}": "unknown alert",
     "metrics.secure=true": "metrics.tlsSecretName",
     "metrics.tlsSecretName=x": "without TLS",
-    "metrics.secure=true,metrics.tlsSecretName=x,prometheus.podMonitor.enabled=true": "serviceMonitor",
     "metrics.port=8081": "different ports",
     "health.port=8082": "introspection",
     "networkPolicy.enabled=true": "apiServerCidrs",
     "networkPolicy.enabled=true,networkPolicy.apiServerCidrs={::1/128},"
     "prometheus.url=http://p,prometheus.queryAnnotations=true": "additionalEgress",
     "extraArgs={--leader-elect=false}": "leaderElect",
-    "extraArgs={--kube-api-qps=5}": "kubeApiQps",
+    "extraArgs={--safeguards=all}": "chart value safeguards",
 }
 
 
@@ -324,7 +291,7 @@ async def test_invalid_values_are_rejected(helm: Helm, setting: str) -> None:
 
 
 async def test_each_shard_gets_a_deployment_a_budget_and_permissions(helm: Helm) -> None:
-    manifests = await helm.template({"shards": 3, "statusUpdateBudget": 120, "minSyncPeriod": "1s"})
+    manifests = await helm.template({"shards": 3, "extraArgs": ["--status-update-budget=120", "--min-sync-period=1s"]})
     deployments, budgets = (
         [item for item in manifests if item["kind"] == kind] for kind in ("Deployment", "PodDisruptionBudget")
     )
@@ -387,7 +354,7 @@ async def test_lease_identity_starts_with_pod_name(defaults: Manifests, monkeypa
 
 
 async def test_heapster_gets_access_to_one_service(helm: Helm) -> None:
-    manifests = await helm.template({"algorithm": "legacy", "metricsSources": {"resource": ["heapster"]}})
-    assert "--algorithm=legacy" in check_flags(manifests)
+    manifests = await helm.template({"metricsSources": {"resource": ["heapster"]}})
+    check_flags(manifests)
     [rule] = find([item for item in manifests if item["metadata"]["name"].endswith("-heapster")], "Role")["rules"]
     assert (rule["resources"], rule["resourceNames"]) == (["services/proxy"], ["http:heapster:"])

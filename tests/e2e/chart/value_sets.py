@@ -10,13 +10,12 @@ metadata:
   labels: {app.kubernetes.io/instance: "{{ .Release.Name }}"}
 """
 EVERYTHING: dict[str, Any] = {
-    "horizontalPodAutoscalerSyncPeriod": "10s",
-    "horizontalPodAutoscalerTolerance": 0.05,
+    "extraArgs": ["--horizontal-pod-autoscaler-sync-period=10s", "--horizontal-pod-autoscaler-tolerance=0.05"],
+    "safeguards": "all",
     "featureGates": {"HPAScaleToZero": True},
     "prometheus": {
         "serviceMonitor": {"enabled": True, "interval": "30s", "additionalLabels": {"release": "monitoring"}},
         "prometheusRules": {"enabled": True, "alertLabels": {"team": "platform"}, "disabled": ["HPAFlapping"]},
-        "kubeControllerManagerJob": True,
     },
     "grafanaDashboard": {"enabled": True},
     "metrics": {"secure": True, "tlsSecretName": "metrics-certificate"},
@@ -26,15 +25,14 @@ EVERYTHING: dict[str, Any] = {
         "metricsFrom": [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}],
     },
     "podDisruptionBudget": {"minAvailable": "50%"},
-    "tolerateControlPlane": True,
+    "tolerations": [{"key": "lab", "operator": "Exists"}],
     "commonLabels": {"team": "platform"},
-    "emulatedVersion": "1.36",
     "nodeSelector": {"kubernetes.io/os": "linux"},
     "extraObjects": [EXTRA],
 }
 SHADOW: dict[str, Any] = {
     "shadow": True,
-    "prometheus": {"podMonitor": {"enabled": True}, "prometheusRules": {"enabled": True}},
+    "prometheus": {"serviceMonitor": {"enabled": True}, "prometheusRules": {"enabled": True}},
 }
 MINIMAL = {
     "replicaCount": 1,

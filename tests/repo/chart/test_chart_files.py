@@ -6,7 +6,7 @@ from itertools import product
 
 import yaml
 
-from controller.api.gates import GATES, RELEASES
+from controller.api.gates import GATES
 from controller.util.version import __version__
 from tests.repo.chart.values_reference import render_reference
 from tests.support.chart import ALERTS, CHART, DASHBOARD, ROOT, SCHEMA, VALUES, flatten, schema_paths
@@ -39,12 +39,8 @@ def test_every_template_sets_defaults_first() -> None:
         assert path.read_text().startswith('{{- include "hpa-controller.setDefaults"'), path
 
 
-def test_schema_lists_supported_gates_and_versions() -> None:
+def test_schema_lists_supported_gates() -> None:
     assert set(SCHEMA["properties"]["featureGates"]["properties"]) == {*GATES, "AllAlpha", "AllBeta"}
-    strings, numbers = (choice["enum"] for choice in SCHEMA["properties"]["emulatedVersion"]["anyOf"])
-    assert [version for version in strings if version] == list(RELEASES)
-    # YAML reads an unquoted 1.30 as 1.3.
-    assert list(map(str, numbers)) == [version for version in RELEASES if not version.endswith("0")]
 
 
 def test_schema_rejects_unknown_keys_at_every_level() -> None:
