@@ -65,7 +65,7 @@ install: ## Install hpa-controller and kubectl-hpa under PREFIX (default ~/.loca
 
 # --- demo ----------------------------------------------------------------------------------------
 
-# docs/getting-started/demo.md describes the variables. These two count only on the command line, because a variable
+# docs/getting-started/quickstart.md describes the variables. These two count only on the command line, because a variable
 # that was exported for another project must not select a cluster to delete or skip the confirmation.
 KIND_CLUSTER :=
 YES :=
@@ -168,7 +168,7 @@ side-by-side: $(VENV)/.development e2e-tools ## Compare scenarios with the built
 ifdef KUBERNETES
 	$(BIN)/python -m pytest --capture=no tests/conformance/side_by_side/test_releases.py --kubernetes=$(KUBERNETES) $(SIDE_BY_SIDE)
 else
-	$(MAKE) conformance TESTS='tests/conformance/side_by_side --side-by-side-report=docs/reference/side-by-side.md'
+	$(MAKE) conformance TESTS='tests/conformance/side_by_side --side-by-side-report=tests/conformance/side_by_side/README.md'
 endif
 
 .PHONY: reference

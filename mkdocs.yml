@@ -25,23 +25,16 @@ validation:
   unrecognized_links: warn
   anchors: warn
 
-# These pages are listed in the README of their directory.
-not_in_nav: |
-  /runbooks/HPA*.md
-  /decisions/0*.md
-
 nav:
   - Getting started:
       - Overview: README.md
       - getting-started/quickstart.md
-      - getting-started/demo.md
       - getting-started/install.md
   - Guides:
       - guides/replace-the-built-in-controller.md
       - guides/prometheus.md
       - guides/migrate-from-prometheus-adapter.md
       - guides/safeguards.md
-      - guides/modes.md
       - guides/large-clusters.md
       - guides/dashboard.md
       - guides/explain.md
@@ -56,7 +49,7 @@ nav:
       - concepts/performance.md
       - concepts/reliability.md
       - concepts/security.md
-      - decisions/README.md
+      - decisions.md
   - Reference:
       - reference/cli.md
       - reference/chart-values.md
@@ -68,5 +61,3 @@ nav:
       - reference/differences.md
       - reference/behaviour.md
       - reference/releases.md
-      - reference/side-by-side.md
-      - reference/demo-coverage.md

@@ -17,9 +17,9 @@ spec:
         {{- $labels := merge (dict) .labels $options.alertLabels }}
         {{- $annotations := .annotations }}
         {{- if $options.runbookUrlPrefix }}
-        {{- $annotations = merge (dict "runbook_url" (printf "%s%s.md" $options.runbookUrlPrefix .alert)) $annotations }}
+        {{- $annotations = merge (dict "runbook_url" (printf "%sREADME.md#%s" $options.runbookUrlPrefix (lower .alert))) $annotations }}
         {{- else }}
-        {{- $annotations = merge (dict "runbook" (printf "docs/runbooks/%s.md" .alert)) $annotations }}
+        {{- $annotations = merge (dict "runbook" (printf "docs/runbooks/README.md#%s" (lower .alert))) $annotations }}
         {{- end }}
         - {{ merge (dict "labels" $labels "annotations" $annotations) . | toYaml | nindent 10 | trim }}
         {{- end }}

@@ -1,4 +1,4 @@
-"""The options that select a Kubernetes release and write docs/reference/side-by-side.md."""
+"""The options that select a Kubernetes release and write tests/conformance/side_by_side/README.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Generate and parse the results document, docs/reference/side-by-side.md."""
+"""Generate and parse the results document, tests/conformance/side_by_side/README.md."""
 
 from __future__ import annotations
 

@@ -8,8 +8,10 @@ import pytest
 from cryptography import x509
 
 from controller.metrics.prometheus.configured import read_configured_queries
+from tests.e2e.chart.doc_examples import parse_examples
 from tests.e2e.chart.releases import Helm, HelmError
 from tests.e2e.chart.test_templates import Manifests, find, helm, parse_options, pod_spec
+from tests.support.chart import ROOT
 
 __all__ = ["helm"]
 
@@ -85,6 +87,14 @@ async def test_external_api_is_left_to_keda_without_a_cluster(helm: Helm) -> Non
     assert {item["spec"]["group"] for item in get_api_services(manifests)} == {"custom.metrics.k8s.io"}
     with pytest.raises(HelmError, match="belongs to KEDA"):
         await helm.template(WITH_URL | {"rules": {"external": [{"seriesQuery": "backlog"}]}}, keda)
+
+
+async def test_documented_gitops_values_render_the_same_every_time(helm: Helm) -> None:
+    page = (ROOT / "docs/getting-started/install.md").read_text()
+    example = next(parse_examples(page.partition("## Argo CD and Flux")[2]))
+    manifests = await helm.template(example.values)
+    assert get_api_services(manifests)
+    assert await helm.template(example.values) == manifests
 
 
 async def test_existing_secret_is_mounted_and_its_ca_is_registered(helm: Helm) -> None:

@@ -226,7 +226,7 @@ async def test_only_applicable_alerts_are_rendered(helm: Helm, setting: str, omi
     manifests = await helm.template({"prometheus": {"prometheusRules": {"enabled": True}}}, "--set", setting)
     rules = find(manifests, "PrometheusRule")["spec"]["groups"][0]["rules"]
     for rule in rules:
-        assert rule["annotations"].pop("runbook") == f"docs/runbooks/{rule['alert']}.md"
+        assert rule["annotations"].pop("runbook") == f"docs/runbooks/README.md#{rule['alert'].lower()}"
     assert rules == [alert for alert in ALERTS if alert["alert"] not in omitted]
 
 

@@ -1,4 +1,4 @@
-"""Run a namespace's pods as local processes, in place of a scheduler, a container runtime and a cluster network.
+"""Run a cluster's pods as local processes, in place of a scheduler, a container runtime and a cluster network.
 
 Each pod and each Service gets its own loopback address. A container's command line comes from its manifest, with mount
 paths, Service names and listen addresses replaced. The simulated kubelet reports the pod's status.
@@ -34,16 +34,13 @@ _INTROSPECTION_PORT = 8082
 class ProcessNode:
     """A node that has two images: `image` runs this checkout, and Prometheus's image runs the Prometheus binary."""
 
-    def __init__(self, plane: ControlPlane, namespace: str, image: str) -> None:
+    def __init__(self, plane: ControlPlane, image: str) -> None:
         self._plane = plane
         self._admin = plane.admin
-        self._namespace = namespace
         self._image = image
-        self._prefix = f"/api/v1/namespaces/{namespace}"
         # A random subnet keeps the fixed ports of parallel test runs apart.
         subnet = f"127.{1 + secrets.randbelow(250)}.{secrets.randbelow(256)}"
         self._addresses = (f"{subnet}.{host}" for host in range(1, 255))
-        self._introspection_address = next(self._addresses)
         self._processes: dict[str, ServerProcess] = {}
         self._pods: list[Any] = []
         self._service_addresses: dict[str, str] = {}
@@ -53,15 +50,14 @@ class ProcessNode:
     @contextlib.asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
         """Run the pods until the context exits. A process that exits by itself fails the test."""
-        forwards = {_INTROSPECTION_PORT: (self._introspection_address, _INTROSPECTION_PORT)}
-        async with run_kubelet(self._plane, forwards), self._cleanup, asyncio.TaskGroup() as group:
+        async with run_kubelet(self._plane), self._cleanup, asyncio.TaskGroup() as group:
             syncing = group.create_task(self._sync_pods())
             yield
             syncing.cancel()
 
     async def _sync_pods(self) -> None:
         while True:
-            self._pods = list(filter(is_active, (await self._admin.get(f"{self._prefix}/pods"))["items"]))
+            self._pods = list(filter(is_active, (await self._admin.get("/api/v1/pods"))["items"]))
             for name in self._processes.keys() - {pod["metadata"]["name"] for pod in self._pods}:
                 await self._processes.pop(name).stop()
             for pod in self._pods:
@@ -72,7 +68,7 @@ class ProcessNode:
 
     async def _sync_pod(self, pod: Any) -> None:
         name = pod["metadata"]["name"]
-        path = f"{self._prefix}/pods/{name}"
+        path = f"{_get_prefix(pod)}/pods/{name}"
         if not pod["spec"].get("nodeName"):
             await self._admin.patch(path, {"metadata": {"annotations": {READY: "false"}}})
             await self._admin.create(f"{path}/binding", {"metadata": {"name": name}, "target": {"name": NODE}})
@@ -91,25 +87,25 @@ class ProcessNode:
     async def _build_process(self, pod: Any, address: str) -> ServerProcess:
         name = pod["metadata"]["name"]
         [container] = pod["spec"]["containers"]
-        token = await self._plane.service_account_token(self._namespace, pod["spec"]["serviceAccountName"])
+        token = await self._plane.service_account_token(pod["metadata"]["namespace"], pod["spec"]["serviceAccountName"])
         kubeconfig = self._plane.kubeconfig(token)
         mounts = await self._mount_volumes(pod)
         words = [*container.get("command", ()), *container.get("args", ())]
         if container["image"].startswith("prom/prometheus:"):
-            words.insert(0, str(find_program("prometheus2")))
+            words.insert(0, str(find_program("prometheus")))
             _use_kubeconfig(mounts["/etc/prometheus"] / "prometheus.yml", kubeconfig)
         else:
             assert container["image"] == self._image
             if "command" in container:
                 words[0] = str(Path(sys.executable).with_name(words[0]))
             else:
-                introspection = f"--introspection-bind-address={self._introspection_address}:{_INTROSPECTION_PORT}"
+                introspection = f"--introspection-bind-address={address}:{_INTROSPECTION_PORT}"
                 words = [str(PROGRAM), *words, introspection]
         line = re.sub(r"=:(\d+)\b", rf"={address}:\1", "\n".join(words))
         for mount_path, directory in mounts.items():
             line = line.replace(mount_path, str(directory))
-        for service in re.findall(rf"([\w-]+)\.{self._namespace}\.svc", line):
-            line = line.replace(f"{service}.{self._namespace}.svc", await self._serve(service))
+        for host in re.findall(r"[\w-]+\.[\w-]+\.svc", line):
+            line = line.replace(host, await self._serve(host))
         environment = {"KUBECONFIG": str(kubeconfig), "POD_NAME": name, "NO_PROXY": "*", "no_proxy": "*"}
         return ServerProcess(name, line.split("\n"), self._plane.files.logs / f"pod-{name}.log", environment)
 
@@ -121,9 +117,9 @@ class ProcessNode:
             volume = volumes[mount["name"]]
             files = {}
             if "configMap" in volume:
-                files = (await self._admin.get(f"{self._prefix}/configmaps/{volume['configMap']['name']}"))["data"]
+                files = (await self._admin.get(f"{_get_prefix(pod)}/configmaps/{volume['configMap']['name']}"))["data"]
             elif "secret" in volume:
-                secret = await self._admin.get(f"{self._prefix}/secrets/{volume['secret']['secretName']}")
+                secret = await self._admin.get(f"{_get_prefix(pod)}/secrets/{volume['secret']['secretName']}")
                 files = {key: base64.b64decode(value).decode() for key, value in secret["data"].items()}
             directory = self._plane.files.state / "pods" / pod["metadata"]["name"] / mount["name"]
             directory.mkdir(parents=True, exist_ok=True)
@@ -132,15 +128,16 @@ class ProcessNode:
             directories[mount["mountPath"]] = directory
         return directories
 
-    async def _serve(self, name: str) -> str:
+    async def _serve(self, host: str) -> str:
         """Return the address of a proxy that balances a Service's connections over its ready pods."""
-        if name not in self._service_addresses:
-            spec = (await self._admin.get(f"{self._prefix}/services/{name}"))["spec"]
+        if host not in self._service_addresses:
+            name, namespace, _ = host.split(".")
+            spec = (await self._admin.get(f"/api/v1/namespaces/{namespace}/services/{name}"))["spec"]
             address = next(self._addresses)
             server = await asyncio.start_server(partial(self._proxy, spec), address, spec["ports"][0]["port"])
             self._cleanup.callback(server.close)
-            self._service_addresses[name] = address
-        return self._service_addresses[name]
+            self._service_addresses[host] = address
+        return self._service_addresses[host]
 
     async def _proxy(self, service: Any, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError):
@@ -154,8 +151,8 @@ class ProcessNode:
         """Point the pod's APIServices directly at the pod, because the API server cannot reach a cluster IP."""
         routes: dict[str, Any] = {}
         for item in (await self._admin.get(_API_SERVICES))["items"]:
-            if (reference := item["spec"].get("service")) and reference["namespace"] == self._namespace:
-                path = f"{self._prefix}/services/{reference['name']}"
+            if (reference := item["spec"].get("service")) and reference["namespace"] == pod["metadata"]["namespace"]:
+                path = f"{_get_prefix(pod)}/services/{reference['name']}"
                 service = (await self._admin.get(path))["spec"]
                 if _is_selected(pod, service):
                     [target] = (port["targetPort"] for port in service["ports"] if port["port"] == reference["port"])
@@ -165,6 +162,10 @@ class ProcessNode:
                     routes[path] = {"type": "ExternalName", "externalName": pod["status"]["podIP"]}
         for path, spec in routes.items():
             await self._admin.patch(path, {"spec": spec})
+
+
+def _get_prefix(pod: Any) -> str:
+    return f"/api/v1/namespaces/{pod['metadata']['namespace']}"
 
 
 def _use_kubeconfig(path: Path, kubeconfig: Path) -> None:

@@ -35,7 +35,9 @@ CLUSTER_KINDS = "namespaces,apiservices,clusterroles,clusterrolebindings,flowsch
 class Terminal:
     """Runs make with the real kubectl and Helm, and with a kubeconfig whose context has a given name."""
 
-    def __init__(self, plane: ControlPlane, directory: Path, context: str, helm_major: int = 4) -> None:
+    def __init__(
+        self, plane: ControlPlane, directory: Path, context: str, helm_major: int = 4, namespace: str = "default"
+    ) -> None:
         programs = directory / "bin"
         kubeconfig = directory / "kubeconfig"
         self._programs = programs
@@ -48,6 +50,7 @@ class Terminal:
             (programs / name).chmod(0o755)
         config = yaml.safe_load(plane.admin_kubeconfig.read_text())
         config["current-context"] = config["contexts"][0]["name"] = context
+        config["contexts"][0]["context"]["namespace"] = namespace
         kubeconfig.write_text(yaml.safe_dump(config))
         path = f"{programs}:{os.environ['PATH']}"
         self._environment = {"PATH": path, "HOME": str(directory), "KUBECONFIG": str(kubeconfig)}
@@ -75,6 +78,12 @@ class Terminal:
             status = await process.wait()
         return ProcessResult(status, output.decode(), errors.decode())
 
+    async def run_shell(self, script: str, **variables: str) -> ProcessResult:
+        """Run shell commands in the repository, with this environment's `kubectl hpa`."""
+        path = f"{self._environment['PATH']}:{Path(sys.executable).parent}"
+        environment = self._environment | variables | {"PATH": path}
+        return await run_process("/bin/sh", "-ec", f'cd "$0"\n{script}', ROOT, environment=environment, timeout_s=360)
+
     async def run_without_helm(self, script: str) -> ProcessResult:
         """Run Python code that can import the demo, with a Helm that succeeds without doing anything."""
         (self._programs / "helm").unlink()
@@ -92,7 +101,7 @@ async def start_cluster(directory: Path, controllers: Sequence[str], image: str)
     flags = ["--horizontal-pod-autoscaler-sync-period=2s"]
     async with (
         ControlPlane.start(directory, controllers=controllers, controller_manager_flags=flags) as plane,
-        ProcessNode(plane, NAMESPACE, image).run(),
+        ProcessNode(plane, image).run(),
     ):
         yield plane
 
@@ -120,6 +129,7 @@ async def assert_scaled_by(plane: ControlPlane, output: str, manager: str) -> No
     assert "hpa-controller dashboard --context=" in output
 
 
+@pytest.mark.slow
 async def test_make_kind_scales_with_hpa_controller(tmp_path: Path) -> None:
     async with start_cluster(tmp_path, CONTROLLERS, IMAGE) as plane:
         terminal = Terminal(plane, tmp_path, "kind-hpa-demo")

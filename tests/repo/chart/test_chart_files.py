@@ -57,11 +57,11 @@ def test_referenced_docs_exist() -> None:
 
 
 def test_every_alert_has_annotations_and_a_runbook() -> None:
-    assert {path.stem for path in RUNBOOKS.glob("HPA*.md")} == {alert["alert"] for alert in ALERTS}
     index = (RUNBOOKS / "README.md").read_text()
+    assert set(re.findall(r"^## (\w+)$", index, re.MULTILINE)) == {alert["alert"] for alert in ALERTS}
     for alert in ALERTS:
         assert set(alert["annotations"]) == {"summary", "description"}
-        assert f"({alert['alert']}.md) | {alert['labels']['severity']} |" in index
+        assert f"(#{alert['alert'].lower()}) | {alert['labels']['severity']} |" in index
 
 
 def test_dashboard_uses_only_declared_variables() -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[3]
-DOCUMENTS = sorted([*ROOT.glob("*.md"), *ROOT.glob("charts/*/*.md"), *ROOT.glob("tests/*/*.md")])
+DOCUMENTS = sorted([*ROOT.glob("*.md"), *ROOT.glob("charts/*/*.md"), *ROOT.glob("tests/**/README.md")])
 
 
 def list_anchors(document: Path) -> set[str]:

@@ -87,7 +87,7 @@ def test_side_by_side_steps_last_at_least_three_periods() -> None:
 
 
 def test_side_by_side_results_cover_current_scenarios() -> None:
-    page = read_page("reference/side-by-side.md")
+    page = (ROOT / "tests/conformance/side_by_side/README.md").read_text()
     steps = [(scenario.name, step.name) for scenario in SCENARIOS for step in scenario.steps]
     assert parse_steps(page) == steps, f"run `{COMMAND}`"
     assert list(parse_broken_builds(page)) == [build.name for build in BUILDS], f"run `{COMMAND}`"
