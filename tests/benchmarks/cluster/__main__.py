@@ -5,7 +5,7 @@ import json
 import sys
 import time
 import traceback
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -17,7 +17,8 @@ from tests.benchmarks.cluster import footprint, load_step, prometheus
 from tests.benchmarks.cluster.cases import BUILT_IN, DEFAULTS, PROMETHEUS_SUITE, SUITES, Case
 from tests.benchmarks.cluster.measure import measure, start_control_plane, start_testbed
 from tests.benchmarks.cluster.population import build_apps
-from tests.benchmarks.cluster.report import render_suite
+from tests.benchmarks.cluster.report import render_medians, render_suite
+from tests.benchmarks.cluster.steal import StealMeter, describe_steal
 
 R = TypeVar("R")
 ALL_SUITES = (*SUITES, "footprint", "load-step")
@@ -34,6 +35,7 @@ def main() -> int:
     parser.add_argument("--per-namespace", type=int, help="HPAs per namespace (default 100, or 50 for prometheus)")
     parser.add_argument("--period", type=float, default=15.0, help="sync period in seconds (default 15)")
     parser.add_argument("--periods", type=int, default=3, help="sync periods to measure per case (default 3)")
+    parser.add_argument("--runs", type=int, default=1, help="runs of each suite on CPU metrics (default 1)")
     parser.add_argument("--server-filters", action="store_true", help="enable ShardedListAndWatch in the API server")
     parser.add_argument(
         "--output", type=Path, default=Path("dist/benchmark"), help="results directory (default %(default)s)"
@@ -50,6 +52,7 @@ async def run_suite(suite: str, args: argparse.Namespace) -> bool:
     """Set up and measure a suite. Return whether all cases completed."""
     if suite not in SUITES:
         sys.stderr.write(f"measuring suite {suite}\n")
+        steal = StealMeter()
         try:
             markdown = await (
                 load_step.measure()
@@ -59,46 +62,61 @@ async def run_suite(suite: str, args: argparse.Namespace) -> bool:
         except Exception:  # noqa: BLE001 - the remaining suites are still useful
             traceback.print_exc()
             return False
+        markdown += describe_steal({suite: steal.read()})
         (args.output / f"{suite}.md").write_text(markdown)
         sys.stdout.write(f"{markdown}\n")
         return True
-    hpas, _ = SUITES[suite]
+    hpas, cases = SUITES[suite]
+    if args.quick:
+        cases = (BUILT_IN, DEFAULTS)
     apps = build_apps(args.hpas or hpas, args.per_namespace or (50 if suite == PROMETHEUS_SUITE else 100))
     async with start_control_plane(server_filters=args.server_filters) as plane:
         if suite == PROMETHEUS_SUITE:
             async with prometheus.start_testbed(plane, apps, args.period) as scraped:
                 measure_case = partial(prometheus.measure, scraped, periods=args.periods)
-                return await run_cases(suite, measure_case, prometheus.render_results, args)
+                results = await run_cases(cases, measure_case, prometheus.render_results, args.output / suite)
+                return len(results) == len(cases)
         async with start_testbed(plane, apps, args.period) as testbed:
             testbed.stub.variation = "noisy" if suite == "noisy" else "small"
             measure_stubbed = partial(measure, testbed, periods=args.periods, burst=suite == "medium")
-            return await run_cases(suite, measure_stubbed, partial(render_suite, suite), args)
+            runs = [
+                await run_cases(cases, measure_stubbed, partial(render_suite, suite), args.output / f"{suite}-{number}")
+                for number in range(1, args.runs + 1)
+            ]
+    is_complete = all(len(run) == len(cases) for run in runs)
+    if is_complete and len(runs) > 1:
+        markdown = render_medians(runs)
+        (args.output / f"{suite}.md").write_text(markdown)
+        sys.stdout.write(f"{markdown}\n")
+    return is_complete
 
 
 async def run_cases(
-    suite: str,
+    cases: Sequence[Case],
     measure_case: Callable[[Case], Awaitable[R]],
     render: Callable[[dict[str, R]], str],
-    args: argparse.Namespace,
-) -> bool:
-    """Measure the cases of a suite, saving SUITE.md and SUITE.json after each. Return whether all completed."""
-    cases = (BUILT_IN, DEFAULTS) if args.quick else SUITES[suite][1]
-    output = args.output
+    output: Path,
+) -> dict[str, R]:
+    """Measure the cases, saving OUTPUT.md and OUTPUT.json after each. Return the results of those that completed."""
     start_s = time.monotonic()
     results: dict[str, R] = {}
+    stolen: dict[str, float] = {}
     markdown = ""
     for case in cases:
-        sys.stderr.write(f"{time.monotonic() - start_s:4.0f} s: measuring suite {suite}, {case.name}\n")
+        sys.stderr.write(f"{time.monotonic() - start_s:4.0f} s: measuring {output.name}, {case.name}\n")
+        steal = StealMeter()
         try:
             results[case.name] = await measure_case(case)
         except Exception:  # noqa: BLE001 - the remaining cases are still useful
             traceback.print_exc()
             continue
-        (output / f"{suite}.json").write_text(json.dumps(msgspec.to_builtins(results), indent=2))
-        markdown = render(results)
-        (output / f"{suite}.md").write_text(markdown)
+        stolen[case.name] = steal.read()
+        record = {"results": msgspec.to_builtins(results), "steal": stolen}
+        output.with_suffix(".json").write_text(json.dumps(record, indent=2))
+        markdown = render(results) + describe_steal(stolen)
+        output.with_suffix(".md").write_text(markdown)
     sys.stdout.write(f"{markdown}\n")
-    return len(results) == len(cases)
+    return results
 
 
 if __name__ == "__main__":

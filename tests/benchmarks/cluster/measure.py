@@ -53,7 +53,7 @@ async def start_control_plane(*, server_filters: bool) -> AsyncIterator[ControlP
     with tempfile.NamedTemporaryFile(buffering=0) as policy:
         policy.write(json.dumps(audit.POLICY).encode())
         async with ControlPlane.start(
-            feature_gates={"ShardedListAndWatch": server_filters},
+            feature_gates={"ShardedListAndWatch": True} if server_filters else {},
             api_server_flags=[f"--audit-policy-file={policy.name}"],
             etcd_flags=[f"--quota-backend-bytes={8 * 2**30}"],
         ) as plane:

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterable, Iterator
-from statistics import linear_regression
+from statistics import linear_regression, median
 
 import msgspec
 
@@ -73,7 +73,10 @@ _TARGETS = {
         (FAST, "reaction_median_s", 1 / 3, "reaction_median_s"),
         (FAST, "reported_interval_s", 17 / 15, "period_s"),
     ),
-    "noisy": (),
+    "noisy": (
+        (DEFAULTS, "cpu_per_sync_ms", 0.7, "cpu_per_sync_ms"),
+        (DEFAULTS, "reported_interval_s", 17 / 15, "period_s"),
+    ),
     "large": (
         (DEFAULTS, "requests_per_sync", 1 / 15, "requests_per_sync"),
         (DEFAULTS, "cpu_per_sync_ms", 0.5, "cpu_per_sync_ms"),
@@ -95,13 +98,29 @@ def render_suite(suite: str, results: dict[str, Result]) -> str:
     parts = [
         f"### {hpas:,} HPAs{' with noisy metrics' if suite == 'noisy' else ''}",
         render_table(("Measurement", *results), rows),
+        render_table(("Case", "Target", "Limit", "Measured", "Met"), _check_targets(suite, results)),
     ]
-    if _TARGETS[suite]:
-        parts.append(render_table(("Case", "Target", "Limit", "Measured", "Met"), _check_targets(suite, results)))
     sharded = [results[case.name].processes for case in (DEFAULTS, *SHARDED) if case.name in results]
     if len(sharded) > 1:
         parts += _render_shards(sharded, hpas)
     return "\n\n".join(parts) + "\n"
+
+
+def render_medians(runs: list[dict[str, Result]]) -> str:
+    """Render the median and range of several runs of the same cases. Each CPU ratio is taken within one run."""
+    names = list(runs[0])
+    rows = []
+    for field, (label, spec) in _ROWS.items():
+        cells = [_format_median([getattr(run[name], field) for run in runs], spec) for name in names]
+        rows.append((label, *cells))
+    ratios = [[run[name].cpu_per_sync_ms / run[BUILT_IN.name].cpu_per_sync_ms for run in runs] for name in names]
+    rows.append(("CPU per sync, relative to built-in", *(_format_median(values, ".2f") for values in ratios)))
+    return f"### Median and range of {len(runs)} runs\n\n{render_table(('Measurement', *names), rows)}\n"
+
+
+def _format_median(values: list[float], spec: str) -> str:
+    low, middle, high = (format_value(statistic(values), spec) for statistic in (min, median, max))
+    return middle if low == high else f"{middle} ({low} to {high})"
 
 
 def _check_targets(suite: str, results: dict[str, Result]) -> Iterator[tuple[str, ...]]:

@@ -1,14 +1,17 @@
 """The benchmark must not report a stalled controller as a fast one."""
 
 import math
+from pathlib import Path
 
+import pytest
 from msgspec.structs import replace
 
 from tests.benchmarks.cluster.audit import Request, find_intervals_s, find_reactions_s
 from tests.benchmarks.cluster.cases import BUILT_IN, DEFAULTS, SHARDED
 from tests.benchmarks.cluster.population import build_apps
 from tests.benchmarks.cluster.prometheus import find_ages_s
-from tests.benchmarks.cluster.report import ProcessUsage, Result, render_suite
+from tests.benchmarks.cluster.report import ProcessUsage, Result, render_medians, render_suite
+from tests.benchmarks.cluster.steal import StealMeter, describe_steal
 
 FIRST, SECOND = build_apps(2, 1)
 
@@ -46,3 +49,21 @@ def test_data_age_is_decoded_from_the_status_and_includes_failed_hpas() -> None:
     ]
     requests = [Request(time_s, FIRST, "status") for time_s in (11_986, 12_001)]
     assert list(find_ages_s(hpas, requests)) == [1.5, math.inf]
+
+
+@pytest.mark.parametrize(("steal_ticks", "is_disturbed"), [(10, False), (11, True)])
+def test_one_case_with_much_steal_marks_the_run(tmp_path: Path, steal_ticks: int, *, is_disturbed: bool) -> None:
+    stat = tmp_path / "stat"
+    stat.write_text("cpu  100 0 0 100 0 0 0 900 0 0\n")
+    meter = StealMeter(stat)
+    stat.write_text(f"cpu  150 0 0 140 0 0 0 {900 + steal_ticks} 50 0\n")
+    assert ("disturbed" in describe_steal({"quiet": 0.0, "measured": meter.read()})) == is_disturbed
+
+
+def test_cpu_ratio_is_taken_within_each_run() -> None:
+    def build_result(cores: float) -> Result:
+        return Result(300, 15, [ProcessUsage(0, cores, 100)], 1, 20, 3, 2, 15, 15, 7, 15)
+
+    cores = [(1.0, 0.5), (2.0, 0.4), (4.0, 1.2)]
+    runs = [{BUILT_IN.name: build_result(theirs), DEFAULTS.name: build_result(ours)} for theirs, ours in cores]
+    assert "| 1.00 | 0.30 (0.20 to 0.50) |" in render_medians(runs)
