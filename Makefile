@@ -116,7 +116,7 @@ test-newest-client: $(VENV)/.development ## Test the Kubernetes client with the 
 check: $(VENV)/.development ## Check formatting, lint, plain code, types and the import contracts
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
-	$(BIN)/python -m tests.repo.plain_code controller lab
+	$(BIN)/python -m tests.repo.plain_code controller lab tests
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 

@@ -28,8 +28,7 @@ jobs:
 
   cluster:
     runs-on: ubuntu-24.04
-    # Without a cache, this job also compiles Kubernetes.
-    timeout-minutes: 120
+    timeout-minutes: 45
     env:
       DEBIAN_MIRROR: ${{ vars.DEBIAN_MIRROR }}
     steps:
@@ -42,22 +41,9 @@ jobs:
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.11"
-      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
-        with:
-          go-version: "1.26"
-          check-latest: true
-          cache: false
-      - name: Install micromamba, which provides Helm, kubeadm, actionlint and older Kubernetes releases
+      - name: Install micromamba, which provides Kubernetes, Helm and actionlint
         uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
-      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
-        with:
-          path: ~/.cache/hpa-controller
-          key: e2e-tools-${{ hashFiles('tests/support/cluster/tools/**', 'tests/support/cluster/install_*.py') }}
-      - name: Prepare user namespaces and Debian's keys for the image test
-        run: |
-          sudo apt-get update
-          sudo apt-get install --yes debian-archive-keyring uidmap
-          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
       - run: .ci/run cluster
 
   kind:

@@ -9,9 +9,13 @@ permissions:
   contents: read
 
 jobs:
-  e2e-long:
+  cluster:
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: 330
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [conformance, e2e-long, image-check, fuzz]
     env:
       DEBIAN_MIRROR: ${{ vars.DEBIAN_MIRROR }}
     steps:
@@ -34,9 +38,13 @@ jobs:
       - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:
           path: ~/.cache/hpa-controller
-          key: e2e-tools-${{ hashFiles('tests/support/cluster/tools/**', 'tests/support/cluster/install_*.py') }}
-      - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
-      - run: make --keep-going e2e-long
+          key: ${{ matrix.target }}-${{ hashFiles('tests/support/cluster/tools/**', 'tests/support/cluster/install_*.py') }}
+      - name: Prepare Debian's keys, and user namespaces for the image test
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes debian-archive-keyring uidmap
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: make --keep-going ${{ matrix.target }}
 
   newest-client:
     runs-on: ubuntu-24.04

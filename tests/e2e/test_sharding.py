@@ -113,6 +113,7 @@ async def test_resharding_gives_every_hpa_one_writer_at_a_time(
         assert writers == expected[namespace]
 
 
+@pytest.mark.needs_release("1.36")
 async def test_server_filters_the_same_namespaces_as_the_controller(tmp_path: Path) -> None:
     async with (
         ControlPlane.start(tmp_path, feature_gates={"ShardedListAndWatch": True}) as plane,
