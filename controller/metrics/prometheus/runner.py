@@ -176,7 +176,7 @@ class QueryRunner:
     async def _try_read_times(self, cache: _Cache, query: ScopedQuery, parsed: Query | None) -> Times:
         """Return the scrape times of a query, or unknown times if they cannot be read."""
         try:
-            return await read_times(query, cache.get, parsed)
+            return await _read_times(query, cache.get, parsed)
         except (PromqlError, PrometheusError) as error:
             cause = error.cause if isinstance(error, PrometheusError) else "parser"
             self.logger.report("cannot determine sample age", str(error), f"age {cause}")
@@ -193,7 +193,7 @@ class QueryRunner:
         try:
             async with asyncio.timeout(queries.wait_max_s):
                 vector = await queries.get(shared)
-                times = await read_times(shared, queries.get) if needs_times else Times()
+                times = await _read_times(shared, queries.get) if needs_times else Times()
                 if IS_SERVED.get():
                     vector = await queries.get(shared)  # It may have expired while this read waited.
         except (PrometheusError, TimeoutError) as error:
@@ -213,7 +213,7 @@ async def _fetch_traced(cache: _Cache, query: ScopedQuery) -> Vector:
         raise
 
 
-async def read_times(
+async def _read_times(
     query: ScopedQuery, fetch: Callable[[ScopedQuery], Awaitable[Vector]], parsed: Query | None = None
 ) -> Times:
     """Send one `timestamp()` query for each series selector. Raise PromqlError or PrometheusError on failure."""

@@ -30,10 +30,12 @@ from controller.api.spec import (
 from controller.kube.rest.client import RestClient
 from controller.metrics.prometheus.configured import ConfiguredQueries
 from controller.metrics.prometheus.matchers import QueryError
-from controller.metrics.prometheus.promql.literals import PromqlError
+from controller.metrics.prometheus.promql.literals import PromqlError, PromqlSyntaxError
+from controller.metrics.prometheus.promql.queries import parse_untrusted
 from controller.metrics.prometheus.promql.selectors import Matcher, parse_series_selector
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.rules import AdapterRules, DiscoveryRule
+from controller.metrics.router import ANNOTATED
 from controller.tools.client.rules import check_syntax, render_example
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, Severity, format_resource_type
@@ -135,6 +137,8 @@ async def review_sync(
                 await reviewer.review_reading(
                     readings[index], result.replicas if isinstance(result, Proposal) else None
                 )
+            elif isinstance(failure := readings[index], ReadFailure) and failure.origin == ANNOTATED:
+                review.skipped = f"the query for {name} was not sent: {failure.message}"
             elif isinstance(readings[index], ReadFailure) and not _has_status(hpa, metric):
                 await reviewer.review_unlisted()
         except (PromqlError, QueryError, SelectorError) as error:  # The query may use an extension of PromQL.
@@ -197,13 +201,16 @@ class _MetricReviewer:
         self._commands: dict[QueryShape, Command | None] = {}
 
     async def review_trigger(self, query: str) -> None:
-        """Review the query of a KEDA trigger."""
+        """Review the query of a KEDA trigger. Raise PromqlError, and send nothing, if a tenant may not send it."""
         self._is_trigger = True
         self._review.queries.append(f"{self._name} is KEDA's query {' '.join(query.split())}")
         try:
-            result = await self._resolver.server.query_samples(query)
-        except PrometheusError as error:
-            if not error.is_query_error:
+            # A trigger may rightly read another namespace, so it gets no namespace matcher.
+            result = await self._resolver.server.query_samples(parse_untrusted(query).text)
+        except (PrometheusError, PromqlSyntaxError) as error:
+            is_server_fault = isinstance(error, PrometheusError) and not error.is_query_error
+            is_extension = isinstance(error, PromqlSyntaxError) and _has_status(self._hpa, self._metric)
+            if is_server_fault or is_extension:
                 raise
             self._add(
                 Code.PROMETHEUS_INVALID_QUERY, f"KEDA's query for {self._name} fails: {error}", "correct the query"

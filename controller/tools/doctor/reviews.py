@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
@@ -12,6 +13,7 @@ from yarl import URL
 
 from controller.api.annotations import get_queries
 from controller.api.objects import HorizontalPodAutoscaler
+from controller.kube.bulkhead import NAMESPACE_PERMITS
 from controller.kube.errors import ApiError
 from controller.metrics.options import ServerSettings
 from controller.metrics.prometheus.responses import PrometheusError
@@ -110,6 +112,7 @@ class _ReviewRun:
         self._cluster = cluster
         self._triggers = triggers
         self._limit = asyncio.Semaphore(_CONCURRENCY)
+        self._namespace_limits = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(NAMESPACE_PERMITS))
         self.reviews: dict[str, Review] = {}
         self.prometheus = ""
 
@@ -135,7 +138,7 @@ class _ReviewRun:
 
     async def _review(self, inputs: ReviewInputs, hpa: HorizontalPodAutoscaler) -> None:
         try:
-            async with self._limit, asyncio.timeout(_HPA_TIMEOUT_S):
+            async with self._namespace_limits[hpa.namespace], self._limit, asyncio.timeout(_HPA_TIMEOUT_S):
                 review = await self._examine(inputs, hpa)
         except CommandError:
             review = Review()  # Other rules report a target that cannot be scaled.

@@ -16,6 +16,7 @@ from controller.kube.flowcontrol import RequestClass
 from controller.kube.list_watch import Collection, list_objects
 from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.promql.literals import PromqlError
+from controller.metrics.prometheus.promql.patterns import check_matchers
 from controller.metrics.prometheus.promql.selectors import NAME, parse_series_selector
 from controller.tools.client.prometheus import ClusterAccess
 from controller.tools.diagnosis.ecosystem import KEDA, Origin, find_origin
@@ -274,6 +275,12 @@ def _needs_pods(metric: DerivedMetric) -> bool:
 
 async def define_metric(resolver: Resolver, workload: WorkloadFacts, request: CreateRequest) -> DerivedMetric:
     """Derive a metric from a selector, or check a query. Raise UsageError for invalid text, or UnresolvedError."""
+    try:
+        # The selectors are sent before it is known whether the result will be an annotation or a configured query.
+        check_matchers(request.query or request.selector)
+    except PromqlError as error:
+        raise UsageError(f"{error}; for any pattern, write a configured query (prometheus.queries) by hand") from error
+
     try:
         if not request.query:
             return await resolver.resolve(workload, _parse_selector(request.selector), request.overrides)

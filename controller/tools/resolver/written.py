@@ -199,6 +199,8 @@ async def define_query(resolver: Resolver, workload: WorkloadFacts, promql: str,
     settings = resolver.settings
     forced = get_forced_labels(workload.namespace, settings)
     is_local = await _is_local(resolver, shape, forced)
+    if is_local and settings.query_annotations:
+        restrict_to_namespace(promql, workload.namespace, settings.query_policy)
     sent = parse_query(promql, tuple(forced.items()) if is_local else settings.query_policy.matchers).text
 
     result = await resolver.fetch(sent)

@@ -47,6 +47,10 @@ class PromqlError(ValueError):
     """A query is invalid or unsupported."""
 
 
+class PromqlSyntaxError(PromqlError):
+    """A query is not PromQL. A server that extends the language may still accept it."""
+
+
 class Masked(msgspec.Struct, frozen=True):
     """A query with numbered placeholders, and the strings that they replace."""
 
@@ -74,7 +78,7 @@ def mask(query: str) -> Masked:
     while position < len(query):
         token = _PART.match(query, position)
         if token is None:
-            raise PromqlError(f"unterminated string at {query[position : position + 20]!r}")
+            raise PromqlSyntaxError(f"unterminated string at {query[position : position + 20]!r}")
         position = token.end()
         kind = token.lastgroup
         text = token[0]
@@ -125,7 +129,7 @@ def unquote_string(literal: str) -> str:
         if len(escape) == 1:
             other_quote = escape in "'\"" and escape != quote
             if escape not in _SIMPLE_ESCAPES or other_quote:
-                raise PromqlError(f"invalid escape \\{escape}; double each backslash in a regular expression")
+                raise PromqlSyntaxError(f"invalid escape \\{escape}; double each backslash in a regular expression")
             return _SIMPLE_ESCAPES[escape]
         code = int(escape, 8) if escape.isdigit() else int(escape[1:], 16)
         one_byte = escape[0] not in "uU"

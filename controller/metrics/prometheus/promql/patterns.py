@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from controller.metrics.prometheus.promql.literals import PromqlError, quote_string
+from controller.metrics.prometheus.promql.selectors import find_matchers
 
 PATTERN_BYTES_MAX: Final = 256
 OPERATORS_MAX: Final = 8
@@ -56,6 +57,14 @@ def check_pattern(pattern: str) -> None:
     operator_count = sum(map(unescaped.count, "*+?{("))
     if operator_count > OPERATORS_MAX:
         raise PromqlError(f"{subject} has {operator_count} of the characters *+?{{(, the limit is {OPERATORS_MAX}")
+
+
+def check_matchers(query: str) -> None:
+    """Apply `check_pattern` to every pattern in the selectors of a query."""
+    for matchers in find_matchers(query):
+        for matcher in matchers:
+            if "~" in matcher.operator:
+                check_pattern(matcher.value)
 
 
 def is_allowed_pattern(pattern: str) -> bool:
