@@ -1,5 +1,6 @@
 """Read what a written query computes: which series it uses and how, and whether its result is a total or an average."""
 
+import math
 import re
 from typing import Final, Literal, NamedTuple
 
@@ -13,6 +14,8 @@ from controller.metrics.prometheus.promql.selectors import NAME, Matcher, format
 
 SCRAPE_WAIT_MAX_S: Final = 10
 """The longest offset with which a query waits for running scrapes. It is Prometheus's default scrape timeout."""
+
+VALUE_ON_SUM: Final = "seems to return a total, so a Value target would multiply the replicas in every sync"
 
 RATES: Final = frozenset(("rate", "irate", "increase"))
 _PLAIN_NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
@@ -73,6 +76,7 @@ class SelectorUse(msgspec.Struct, frozen=True):
     Attributes:
         is_auxiliary: Whether the selector only filters, labels or replaces the result.
         is_fallback: Whether the selector is on the right of `or`.
+        minimum: The number on the right of the enclosing `>=`, if the selector counts scrapes. Otherwise, it is 0.
     """
 
     selector: MetricSelector = MetricSelector("")
@@ -81,6 +85,7 @@ class SelectorUse(msgspec.Struct, frozen=True):
     aggregations: tuple[Aggregation, ...] = ()
     is_auxiliary: bool = False
     is_fallback: bool = False
+    minimum: float = 0
 
     @property
     def reads_value(self) -> bool:
@@ -132,6 +137,12 @@ class QueryShape:
     def main_uses(self) -> list[SelectorUse]:
         """The selectors that the value is computed from."""
         return [use for use in self.uses if not use.is_auxiliary]
+
+    @property
+    def is_sum(self) -> bool:
+        """Whether the outermost operation is `sum` or `count`, so that the text alone suggests a total."""
+        outermost = {use.aggregations[-1].operation for use in self.main_uses if use.aggregations}
+        return self.kind in ("total", "count") and not outermost.isdisjoint(("sum", "count"))
 
     @property
     def is_grouped_by_pod(self) -> bool:
@@ -207,10 +218,13 @@ class QueryShape:
             return "series"
 
         selector = MetricSelector(name).add(*(item for item in matchers if item.label != NAME))
-        self.uses.append(replace(use, selector=selector))
+        self.uses.append(replace(use, selector=selector, minimum=use.minimum if use.counts_scrapes else 0))
         return "count" if _POD_COUNT.search(name) else "series"
 
     def _visit_binary(self, node: ast.BinaryExpr, use: SelectorUse) -> ResultKind:
+        if averaged := _find_averaged(node):
+            return self._visit(averaged, replace(use, functions=("avg_over_time", *use.functions)))
+
         operator = str(node.op)
         is_join = operator == "*" and node.modifier is not None and bool(node.modifier.group_labels)
         if is_join or operator in ("or", "and", "unless"):
@@ -221,6 +235,8 @@ class QueryShape:
 
         if not use.is_auxiliary:
             self.keeps_unit = False
+        if operator == ">=" and isinstance(node.rhs, ast.NumberLiteral) and math.isfinite(node.rhs.val):
+            use = replace(use, minimum=node.rhs.val)
         start = len(self.uses)
         left = self._visit(node.lhs, use)
         right = self._visit(node.rhs, use)
@@ -233,6 +249,19 @@ class QueryShape:
     def _get_label(self, name: str) -> str:
         """Return a label name, which is a placeholder if it was quoted."""
         return self._masked.get_string(name) if name.startswith("=") else name
+
+
+def _find_averaged(node: ast.BinaryExpr) -> ast.Expr | None:
+    """Return `X` from `sum_over_time(X[1m:15s]) / 4`, an average in which a missing step counts as 0."""
+    call = node.lhs
+    while isinstance(call, ast.ParenExpr):
+        call = call.expr
+    match str(node.op), call, node.rhs:
+        case "/", ast.Call(func=function, args=[ast.SubqueryExpr() as subquery]), ast.NumberLiteral(val=divisor):
+            steps = subquery.range / subquery.step if subquery.range and subquery.step else None
+            return subquery.expr if (function.name, steps) == ("sum_over_time", divisor) else None
+        case _:
+            return None
 
 
 def _get_operator(matcher: ast.Matcher) -> str:

@@ -21,6 +21,8 @@ def format_reasons(decision: Decision) -> str:
     assert decision.evaluation is not None  # noqa: S101  # Always set on this path.
     name = f" ({strip_selector(decision.evaluation.name)})" if len(decision.evaluation.results) > 1 else ""
     parts = [f"metrics want {decision.evaluation.replicas}{name}"]
+    if (decision.evaluation.replicas or 0) < 0:  # Upstream lets a released hold replace a proposal of zero.
+        parts = ["metrics want 0"]
     stabilization = decision.stabilization
     limit = decision.limit
     if stabilization is not None and stabilization.stabilized != stabilization.desired:

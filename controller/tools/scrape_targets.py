@@ -1,30 +1,13 @@
-"""Name the scrape targets that close a guard."""
+"""Name failing scrape targets."""
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from typing import Final
 
-from controller.tools.query_shape import MetricSelector, QueryShape
+from controller.tools.query_shape import MetricSelector
 
 Labels = Mapping[str, str]
-Fetch = Callable[[str], Awaitable[Sequence[Labels]]]
-"""Runs a PromQL query and returns the labels of each series."""
 
 _NAMES_SHOWN: Final = 3
-_IS_FAILING: Final = {"min_over_time": "== 0", "max_over_time": "!= 0"}
-"""The test for a failing series, by the function with which a guard finds the worst value."""
-
-
-async def find_target_fault(guard: QueryShape, fetch: Fetch) -> str:
-    """Describe the targets that make a guard's query empty, or return "" if all of them work now."""
-    for use in guard.uses:
-        test = _IS_FAILING.get(use.functions[0]) if use.functions else None
-        if test is None:
-            continue
-        if failing := await fetch(f"{use.selector} {test}"):
-            return describe_failing(use.selector, failing)
-        if use.selector.name == "up" and not await fetch(f"count({use.selector})"):
-            return f"Prometheus has no scrape target for {use.selector}"
-    return ""
 
 
 def describe_failing(selector: MetricSelector, series: Iterable[Labels]) -> str:

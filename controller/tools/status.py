@@ -28,7 +28,7 @@ from controller.api.spec import (
 )
 from controller.api.status import Condition, MetricStatus, Status
 from controller.tools.formatting import metric_name, resource_name
-from controller.tools.guards import describe_closed_guard, find_guards
+from controller.tools.holds import describe_hold, find_holds, have_only_holds_failed
 from controller.tools.summary import LIMITS, NS_PER_MS, HpaState, Limit, MetricValue, Point, is_held_by_pause
 
 _UNDECIDED_PREFIX: Final = "the HPA was unable to compute the replica count: "
@@ -57,22 +57,24 @@ def summarize_status(
     failure = _find_failure(status)
     is_unreadable = failure is not None and failure.reason == "FailedGetScale"
     values = [] if is_unreadable else _read_values(hpa, status)
-    guards = find_guards(hpa.metrics)
-    shown = tuple(value for index, value in enumerate(values) if index not in guards)
+    holds = find_holds(hpa.metrics)
+    shown = tuple(value for index, value in enumerate(values) if index not in holds)
     failed = [index for index, value in enumerate(values) if value.value is None]
-    closed_guard = describe_closed_guard(hpa.metrics, failed)
+    hold = "" if is_unreadable else read_hold(hpa, status)
+    is_guarded = have_only_holds_failed(hpa.metrics, failed)
 
     measured = [value for value in shown if value.value is not None]
     deciding = max(measured, key=lambda value: count_needed(hpa, status, value), default=None)
     if failure is None:
-        limit = _read_limit(hpa, status, deciding)
+        limit = _read_limit(hpa, status, deciding, is_held=bool(hold) and not is_guarded)
     else:
-        limit = _classify_failure(failure, is_guarded=bool(closed_guard))
+        limit = _classify_failure(failure, is_guarded=is_guarded)
     if limit in ("failed", "error"):
         deciding = None
 
-    error = "" if closed_guard and limit != "error" else _read_error(hpa, failure, failed, warnings)
-    desired = None if limit in ("failed", "error", "guard") else status.replicas_desired
+    error = "" if is_guarded and limit != "error" else _read_error(hpa, failure, failed, warnings)
+    is_undecided = limit in ("failed", "error") or (limit == "hold" and is_guarded)
+    desired = None if is_undecided else status.replicas_desired
     tolerance = tolerances_for_hpa(hpa)
     point = Point(
         at_ms=wall_ns // NS_PER_MS,
@@ -102,7 +104,7 @@ def summarize_status(
         error=error,
         not_written="",
         safeguards=hpa.safeguards,
-        cause=error.removeprefix(_UNDECIDED_PREFIX) or closed_guard,
+        cause=error.removeprefix(_UNDECIDED_PREFIX) or hold,
     )
 
 
@@ -131,9 +133,11 @@ def find_entry(metric: MetricSpec, index: int, status: Status) -> MetricStatus |
     return entry if is_same or not entry.type else None
 
 
-def list_failed_metrics(hpa: Autoscaler, status: Status) -> list[int]:
-    """Return the indexes of the metrics that had no value at the last sync."""
-    return [index for index, value in enumerate(_read_values(hpa, status)) if value.value is None]
+def read_hold(hpa: Autoscaler, status: Status) -> str:
+    """Say that a hold blocked a scale-down at the last sync, or return ""."""
+    values = _read_values(hpa, status) if find_holds(hpa.metrics) else []
+    proposals = [None if value.value is None else count_needed(hpa, status, value) for value in values]
+    return describe_hold(hpa.spec, proposals)
 
 
 def count_needed(hpa: Autoscaler, status: Status, value: MetricValue) -> int:
@@ -162,7 +166,7 @@ def _classify_failure(failure: Condition, *, is_guarded: bool) -> Limit:
         return "paused"
     if failure.type == conditions.ABLE_TO_SCALE or failure.reason in _TARGET_REASONS:
         return "error"
-    return "guard" if is_guarded else "failed"
+    return "hold" if is_guarded else "failed"
 
 
 def _read_values(hpa: Autoscaler, status: Status) -> list[MetricValue]:
@@ -199,7 +203,7 @@ def _read_error(
     return messages[-1] if messages else f"{metric_name(metric)} has no value"
 
 
-def _read_limit(hpa: Autoscaler, status: Status, deciding: MetricValue | None) -> Limit:
+def _read_limit(hpa: Autoscaler, status: Status, deciding: MetricValue | None, *, is_held: bool) -> Limit:
     """Return the last constraint on the count, by the precedence of `summary.limited_by`."""
     current = status.replicas_current
     desired = status.replicas_desired
@@ -208,6 +212,8 @@ def _read_limit(hpa: Autoscaler, status: Status, deciding: MetricValue | None) -
         return "max"
     if 0 < current < hpa.replicas_min == desired:
         return "min"
+    if is_held:
+        return _read_held_limit(hpa, status)
     if deciding is None:
         # The legacy algorithm writes no conditions, and keeps its status when a metric fails.
         return "failed" if hpa.is_legacy and current else ""
@@ -224,6 +230,14 @@ def _read_limit(hpa: Autoscaler, status: Status, deciding: MetricValue | None) -
     if is_unexplained and may_set_count:
         return "extension"
     return limit
+
+
+def _read_held_limit(hpa: Autoscaler, status: Status) -> Limit:
+    """Return the limit while a hold asks for the current count. A window or an extension can still raise it."""
+    at_target = MetricValue("", value=1, target=1)
+    limit = _read_limit(hpa, status, at_target, is_held=False)
+    is_kept = limit != "paused" and status.replicas_desired == status.replicas_current
+    return "hold" if is_kept else limit
 
 
 def _read_conditions(hpa: Autoscaler, status: Status, needed: int) -> Limit:

@@ -16,7 +16,6 @@ from controller.algorithm.replica_calculator.pods import get_pod_metrics, get_re
 from controller.algorithm.result import (
     Decision,
     Effect,
-    Evaluation,
     MetricFailure,
     Path,
     Proposal,
@@ -47,14 +46,14 @@ from controller.api.spec import (
 )
 from controller.tools.errors import describe_bug
 from controller.tools.formatting import format_amount, metric_name, resource_name
-from controller.tools.guards import build_guard_name, describe_closed_guard, find_guards
+from controller.tools.holds import describe_hold, find_holds, have_only_holds_failed
 from controller.util.timestamps import NANOSECONDS, format_rfc3339
 
 PATH: Final = "/top"
 NS_PER_MS: Final = 1_000_000
 TREND_SYNCS: Final = 40
 
-Limit = Literal["", "max", "min", "rate", "window", "paused", "guard", "failed", "error", "extension", "unknown"]
+Limit = Literal["", "max", "min", "rate", "window", "paused", "hold", "failed", "error", "extension", "unknown"]
 """The constraint on the replica count, or the reason no count was computed. Empty if unconstrained.
 
 Only a state that was read from a status can have the limit `unknown`.
@@ -101,7 +100,7 @@ class Point(msgspec.Struct, frozen=True, rename="camel", gc=False):
 
     Attributes:
         at_ms: Unix time in milliseconds.
-        metrics: The values of all metrics except guards.
+        metrics: The values of all metrics except holds.
         floor: The highest minimum set by an extension, such as a schedule.
         revisions: The template hashes of the pods. A new hash indicates a rollout.
         extensions: The names of the active extensions, such as `pause`.
@@ -138,7 +137,7 @@ class HpaState(msgspec.Struct, frozen=True, gc=False):
         data_age_s: The age of that metric's oldest sample.
         not_written: The reason that writes were blocked, or "".
         safeguards: The enabled safeguards, from the HPA's annotation or the controller's default.
-        cause: The error without its wrappers, or else the reason that a guard blocks a scale-down, or "".
+        cause: The error without its wrappers, or else the reason that a hold blocks a scale-down, or "".
     """
 
     at_ns: int
@@ -160,7 +159,7 @@ class Row(msgspec.Struct, frozen=True, rename="camel"):
     """The state of one HPA. Unknown fields are None or empty, for example before the first sync.
 
     `twin` is True if a second hpa-controller installation also scales this HPA. `cause` is the error of the first
-    failed metric, without the wrappers that `error` has, or the reason that a guard blocks a scale-down.
+    failed metric, without the wrappers that `error` has, or the reason that a hold blocks a scale-down.
     """
 
     namespace: str
@@ -249,9 +248,9 @@ def summarize(sync: SyncRecord, previous: HpaState | None = None) -> HpaState:
     decision = sync.decision
     wall_ns = sync.now.wall_ns
     point = build_point(wall_ns, hpa.spec, sync.observation.pods, decision, sync.write)
-    closed_guard = find_closed_guard(hpa.spec, decision)
+    hold = find_hold(hpa.spec, decision)
 
-    index = _find_highest_proposal(decision) if closed_guard else find_deciding_metric(decision)
+    index = _find_highest_load(hpa.spec, decision) if hold else find_deciding_metric(hpa.spec, decision)
     metric = None
     ratio = None
     ages_s = None
@@ -273,7 +272,7 @@ def summarize(sync: SyncRecord, previous: HpaState | None = None) -> HpaState:
         last_scale_ns=sync.result.status.last_scale_ns,
         data_age_s=ages_s[1] if ages_s else None,
         error=point.error,
-        cause=find_error(decision, sync.write) if point.error else closed_guard,
+        cause=find_error(decision, sync.write) if point.error else hold,
         not_written=sync.blocked.reason if sync.blocked else "",
         safeguards=hpa.safeguards,
     )
@@ -285,8 +284,8 @@ def build_point(wall_ns: int, spec: Spec, pods: tuple[Pod, ...], decision: Decis
     tolerance = evaluation.tolerance if evaluation else None
     hashes = {pod.labels.get("pod-template-hash") or pod.labels.get("controller-revision-hash", "") for pod in pods}
     values = map(get_metric_value, spec.all_metrics, evaluation.results if evaluation else ())
-    guards = find_guards(spec.metrics)
-    error = "" if find_closed_guard(spec, decision) else decision.error or ""
+    holds = find_holds(spec.metrics)
+    error = "" if is_guarded(spec, decision) else decision.error or ""
     return Point(
         at_ms=wall_ns // NS_PER_MS,
         current=decision.replicas,
@@ -294,7 +293,7 @@ def build_point(wall_ns: int, spec: Spec, pods: tuple[Pod, ...], decision: Decis
         ready=get_ready_pods_count(pods) if pods or evaluation else None,
         scaled_to=decision.desired if isinstance(write, Written) else None,
         floor=max((effect.floor for effect in decision.effects if effect.floor is not None), default=None),
-        metrics=tuple(value for index, value in enumerate(values) if index not in guards),
+        metrics=tuple(value for index, value in enumerate(values) if index not in holds),
         tolerance=Tolerance(clamp_tolerance(tolerance.down), clamp_tolerance(tolerance.up)) if tolerance else None,
         revisions=tuple(hashes),
         error=write.message if isinstance(write, WriteFailed) else error,
@@ -320,8 +319,8 @@ def get_metric_value(metric: MetricSpec, result: Proposal | MetricFailure) -> Me
     return MetricValue(name, resource_name(metric), details.usage.average_milli / 1000, amount / 1000)
 
 
-def find_deciding_metric(decision: Decision) -> int | None:
-    """Return the index of the metric that determined the recommendation, or None."""
+def find_deciding_metric(spec: Spec, decision: Decision) -> int | None:
+    """Return the index of the metric that determined the recommendation, or None. It is never a hold."""
     evaluation = decision.evaluation
     if evaluation is None or evaluation.replicas is None:
         return None
@@ -332,28 +331,32 @@ def find_deciding_metric(decision: Decision) -> int | None:
         if isinstance(result, Proposal) and result.name == evaluation.name
     }
     deciding = max(named, key=named.__getitem__, default=None)
-    # If every metric asks for zero replicas, upstream names the last one. That may be a guard, which measures no load.
-    return _find_highest_proposal(decision) if deciding and _is_guard(evaluation, deciding) else deciding
+    return _find_highest_load(spec, decision) if deciding in find_holds(spec.metrics) else deciding
 
 
-def _is_guard(evaluation: Evaluation, index: int) -> bool:
-    identifiers = [result.status.metric if isinstance(result, Proposal) else None for result in evaluation.results]
-    own = identifiers[index]
-    return own is not None and any(other and build_guard_name(other.name) == own.name for other in identifiers)
-
-
-def _find_highest_proposal(decision: Decision) -> int | None:
+def _list_proposals(decision: Decision) -> list[int | None]:
     results = decision.evaluation.results if decision.evaluation else ()
-    proposed = {index: result.replicas for index, result in enumerate(results) if isinstance(result, Proposal)}
-    return max(proposed, key=proposed.__getitem__, default=None)
+    return [result.replicas if isinstance(result, Proposal) else None for result in results]
 
 
-def find_closed_guard(spec: Spec, decision: Decision) -> str:
-    """Say why a scale-down is blocked if only guards had no value in a sync, or return ""."""
-    if decision.evaluation is None or decision.error is None:
-        return ""
-    failed = [index for index, result in enumerate(decision.evaluation.results) if isinstance(result, MetricFailure)]
-    return describe_closed_guard(spec.metrics, failed)
+def _find_highest_load(spec: Spec, decision: Decision) -> int | None:
+    holds = find_holds(spec.metrics)
+    proposals = enumerate(_list_proposals(decision))
+    loads = {index: count for index, count in proposals if count is not None and index not in holds}
+    return max(loads, key=loads.__getitem__, default=None)
+
+
+def find_hold(spec: Spec, decision: Decision) -> str:
+    """Say that a hold blocks a scale-down in a sync, or return ""."""
+    return describe_hold(spec, _list_proposals(decision)) if len(spec.metrics) > 1 else ""
+
+
+def is_guarded(spec: Spec, decision: Decision) -> bool:
+    """Return whether a sync's error is only that a guard has no value, as it should while data is incomplete."""
+    if decision.error is None:
+        return False
+    failed = [index for index, count in enumerate(_list_proposals(decision)) if count is None]
+    return have_only_holds_failed(spec.metrics, failed)
 
 
 def sample_ages_s(reading: Reading, wall_ns: int) -> tuple[float, float] | None:
@@ -365,9 +368,15 @@ def sample_ages_s(reading: Reading, wall_ns: int) -> tuple[float, float] | None:
 
 
 def find_limit(hpa: Autoscaler, decision: Decision) -> Limit:
-    """Return what holds the replica count: a guard, a pause or the result of `limited_by`."""
-    if decision.path is Path.UNDECIDED and find_closed_guard(hpa.spec, decision):
-        return "guard"
+    """Return what holds the replica count: a hold, a pause or the result of `limited_by`."""
+    if is_guarded(hpa.spec, decision):
+        return "hold" if decision.path is Path.UNDECIDED else _find_other_limit(hpa, decision)
+    limit = _find_other_limit(hpa, decision)
+    is_kept = limit != "paused" and decision.desired == decision.replicas
+    return "hold" if is_kept and find_hold(hpa.spec, decision) else limit
+
+
+def _find_other_limit(hpa: Autoscaler, decision: Decision) -> Limit:
     needed = decision.evaluation.replicas if decision.evaluation else None
     is_paused = not decision.rescales and any(effect.name == "pause" for effect in decision.effects)
     if is_paused and needed is not None and is_held_by_pause(hpa.spec.extensions.pause, decision.replicas or 0, needed):

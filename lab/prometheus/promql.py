@@ -42,10 +42,12 @@ _COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
     "==": operator.eq,
     "!=": operator.ne,
     ">=": operator.ge,
+    ">": operator.gt,
 }
 _OVER_TIME: Final[Mapping[str, Callable[[list[float]], float]]] = {
     "count_over_time": len,
     "sum_over_time": sum,
+    "avg_over_time": statistics.mean,
     "min_over_time": min,
     "max_over_time": max,
     "last_over_time": lambda values: values[-1],
@@ -54,10 +56,10 @@ _OVER_TIME: Final[Mapping[str, Callable[[list[float]], float]]] = {
 }
 _SUPPORTED: Final = ", ".join(
     (
-        "selectors, offset, rate, increase, timestamp, vector, topk, clamp_min, label_replace",
+        "selectors, offset, subqueries, rate, increase, timestamp, vector, topk, clamp_min, label_replace",
         *_OVER_TIME,
         *_AGGREGATIONS,
-        "+ - * /, == and >= with a number, and, or, unless",
+        "+ - * /, == != > >= with a number, and, or, unless",
     )
 )
 _EXTRAPOLATION_THRESHOLD: Final = 1.1
@@ -148,6 +150,20 @@ class _Evaluator:
             if (samples := list_values_within(series, start_s, end_s))
         }
 
+    def _run_subquery(self, node: ast.SubqueryExpr) -> Matrix:
+        """Evaluate a subquery at the multiples of its step."""
+        is_shifted = node.at or node.offset
+        if not node.range or not node.step or is_shifted:
+            raise UnsupportedPromQLError(f"the subquery {node}")
+        step_s = node.step.total_seconds()
+        first = math.floor((self._at_s - node.range.total_seconds()) / step_s) + 1
+        matrix: Matrix = {}
+        for step in range(first, math.floor(self._at_s / step_s) + 1):
+            vector = _as_vector(_Evaluator(self._store, step * step_s).evaluate(node.expr))
+            for labels, value in vector.items():
+                matrix.setdefault(labels, []).append((step * step_s, value))
+        return matrix
+
     def _shift(self, selector: ast.VectorSelector) -> float:
         """Return the time at which a selector is evaluated."""
         return self._at_s - (selector.offset.total_seconds() if selector.offset else 0)
@@ -178,10 +194,13 @@ class _Evaluator:
                     for labels, samples in self.select_range(matrix).items()
                     if (increase := extrapolate_increase(samples, *window)) is not None
                 )
-            case name, [ast.MatrixSelector() as matrix] if name in _OVER_TIME:
+            case name, [ast.MatrixSelector() | ast.SubqueryExpr() as ranged] if name in _OVER_TIME:
+                found = (
+                    self._run_subquery(ranged) if isinstance(ranged, ast.SubqueryExpr) else self.select_range(ranged)
+                )
                 results = {
                     labels: float(_OVER_TIME[name]([value for _, value in samples]))
-                    for labels, samples in self.select_range(matrix).items()
+                    for labels, samples in found.items()
                 }
                 return results if name == "last_over_time" else _drop_names(results.items())
             case _:
@@ -246,8 +265,9 @@ def _aggregate(node: ast.AggregateExpr, vector: Vector) -> Vector:
 
 def _apply_operator(node: ast.BinaryExpr, left: Vector | float, right: Vector | float) -> Vector | float:
     symbol = str(node.op)
-    is_filter = not (node.modifier and node.modifier.return_bool)
-    if symbol in _COMPARISONS and is_filter and isinstance(left, dict) and not isinstance(right, dict):
+    if symbol in _COMPARISONS and isinstance(left, dict) and not isinstance(right, dict):
+        if node.modifier and node.modifier.return_bool:
+            return _drop_names((labels, float(_COMPARISONS[symbol](value, right))) for labels, value in left.items())
         return {labels: value for labels, value in left.items() if _COMPARISONS[symbol](value, right)}
     if symbol not in (*_ARITHMETIC, "and", "or", "unless"):
         raise UnsupportedPromQLError(f"the operator {symbol}")

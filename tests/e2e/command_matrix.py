@@ -53,7 +53,7 @@ _CASES = {
     "full": Case(48, "max", "and needs 5, but maxReplicas is 4", "At maximum", maximum=4),
     "falling": Case(20, "window", "scale-down window keeps 4", "Stabilizing"),
     "paused": Case(80, "paused", "scaling is paused", "Paused", ("paused",)),
-    "guarded": Case(20, "guard", "the data of guarded is incomplete", "Scale-down blocked", ("data-incomplete",)),
+    "guarded": Case(20, "hold", "the data of guarded is incomplete", "Scale-down blocked", ("data-incomplete",)),
     "broken": Case(None, "failed", "external broken has no value", "Metrics failing", ("scaling-inactive",)),
 }
 

@@ -18,7 +18,6 @@ from controller.util.text import escape_controls
 if TYPE_CHECKING:
     from controller.tools.client.prometheus import ClusterAccess
     from controller.tools.resolver.create import CreateRequest, Creator, Draft
-    from controller.tools.resolver.installation import InstallationCheck
     from controller.tools.resolver.model import UnresolvedError
 
 USAGE: Final = "TYPE/NAME (--metric SELECTOR | --query PROMQL) --target VALUE --max COUNT [FLAGS]"
@@ -43,7 +42,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     add(
         "--replace-metric",
         metavar="NAME",
-        help="change this metric of the existing HPA, with its guard, and keep everything else",
+        help="change this metric of the existing HPA, with its hold, and keep everything else",
     )
     add(
         "--target-type",
@@ -57,7 +56,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         metavar="true|false",
         help="whether an absent series of --metric means no load (default: inferred)",
     )
-    add("--force", action="store_true", help="use --query without Prometheus, checks or a guard; needs --target-type")
+    add("--force", action="store_true", help="use --query without Prometheus, checks or a hold; needs --target-type")
 
     # As in kubectl, the mode needs an equals sign, so that the flag can precede the workload.
     parser.set_defaults(dry_run="none")
@@ -69,7 +68,12 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     )
     for mode in _DRY_RUN_SUFFIXES:
         add(f"--dry-run={mode}", dest="dry_run", action="store_const", const=mode, help=argparse.SUPPRESS)
-    add("-y", "--yes", action="store_true", help="continue even if the HPA will remove pods")
+    add(
+        "-y",
+        "--yes",
+        action="store_true",
+        help="continue even if the HPA will remove pods, or a total has a Value target",
+    )
     add_output_flag(parser)
     add_workload_flags(parser)
 
@@ -101,8 +105,13 @@ def _check_flags(args: argparse.Namespace) -> None:
             else f"{mention(kubectl('hpa', 'metrics'))} lists the metrics"
         )
         raise UsageError(f"pass --metric or --query; {hint}")
-    if args.force and not (args.query and args.target_type):
-        raise UsageError("--force needs --query and --target-type")
+    if args.force and not args.query:
+        raise UsageError("--force needs --query, because deriving a query from --metric needs Prometheus")
+    if args.force and not args.target_type:
+        raise UsageError(
+            "add --target-type: AverageValue if the query returns a total, such as a queue's length; "
+            "Value only if more pods lower it"
+        )
     if args.absent_as_zero and args.query:
         raise UsageError("--absent-as-zero needs --metric, because --query is used as written")
 
@@ -170,9 +179,12 @@ async def _apply(creator: "Creator", cluster: "ClusterAccess", draft: "Draft", a
     if creator.origin is not None:
         warnings.append(f"{creator.origin} generates this HPA, so make the same change there")
     _print_draft(stream, draft, filter(None, warnings))
-    _print_upgrade(stream, draft, installation)
 
     verb = "changed" if args.replace_metric else "created"
+    if draft.metric.multiplies_replicas and not args.yes:
+        raise CommandError(f"not {verb}: a total needs --target-type AverageValue; to keep Value, confirm with --yes")
+    if installation.needs_values:
+        _print_values(stream, draft)
     if installation.obstacle:
         if args.dry_run != "none":
             _print_manifest(draft, args)
@@ -205,13 +217,28 @@ def _print_draft(stream: TextIO, draft: "Draft", warnings: Iterable[str]) -> Non
     metric = draft.metric
     _print_block(stream, "Evidence", metric.evidence)
     _print_block(stream, "Query", metric.query.split("\n"), is_wrapped=False)
-    if metric.guard:
-        purpose = f"a second metric blocks scale-down until the data has been complete for {metric.guard_delay_s}s"
-        _print_block(stream, "Guard", [purpose])
-    kind = "Pods" if metric.is_per_pod else f"External, {metric.target_type}"
+    _print_hold(stream, draft)
+    kind = "Pods" if metric.is_per_pod else f"Object, {metric.target_type}"
     _print_block(stream, "Metric", [f"{metric.name} ({kind})"])
     _print_trial(stream, draft)
     _print_block(stream, "Warning", warnings)
+
+
+def _print_hold(stream: TextIO, draft: "Draft") -> None:
+    from controller.tools.resolver.manifests import get_window_s
+
+    metric = draft.metric
+    if not metric.hold:
+        return
+    released = "-999/1" if metric.is_per_pod else "0/1"
+    holding = "<unknown>/1" if metric.is_hold_guard else "1/1"
+    texts = [
+        "a second metric blocks scale-down while the data is incomplete",
+        f"kubectl shows it as {holding} then, and normally as {released}",
+    ]
+    if (window_s := get_window_s(draft.manifest)) is not None:
+        texts.append(f"it needs a scale-down window of four scrapes; this HPA has {window_s}s")
+    _print_block(stream, "Hold", texts)
 
 
 def _print_trial(stream: TextIO, draft: "Draft") -> None:
@@ -220,19 +247,23 @@ def _print_trial(stream: TextIO, draft: "Draft") -> None:
         return
     _print_block(stream, "Value", [f"{trial.describe_value()}; the target is {draft.target}"])
     replicas = f"{trial.replicas} now, {draft.desired} with this HPA"
-    if draft.desired != trial.proposed:
+    if draft.metric.multiplies_replicas and trial.proposed != trial.replicas:
+        is_rising = trial.proposed > trial.replicas
+        replicas += " (it runs to maxReplicas)" if is_rising else " at first, and it can fall further"
+    elif draft.desired != trial.proposed:
         replicas += f" (the metric asks for {trial.proposed})"
     _print_block(stream, "Replicas", [replicas])
 
 
-def _print_upgrade(stream: TextIO, draft: "Draft", installation: "InstallationCheck") -> None:
-    if installation.upgrade is None:
-        return
+def _print_values(stream: TextIO, draft: "Draft") -> None:
+    from controller.tools.resolver.manifests import dump_yaml
+
     metric = draft.metric
     namespace = draft.manifest["metadata"]["namespace"]
     _print_block(stream, "Access", [f"{metric.describe_access()}; only HPAs of {namespace} can use it"])
-    _print_block(stream, "Install", [f"{metric.value_reason}, so the query belongs in the chart's values:"])
-    stream.write(f"  {format_commands(installation.upgrade)}\n")
+    _print_block(stream, "Install", [f"{metric.value_reason}, so add this to the chart's values file:"])
+    values = {"prometheus": {"queries": {namespace: metric.queries}}}
+    stream.write(f"\n{dump_yaml(values)}\n")
     stream.flush()
 
 

@@ -331,7 +331,7 @@ def _list_sections(explained: Explanation, *, verbose: bool) -> Iterator[tuple[s
             yield "API requests and data age", (*_format_requests(explained.requests), *_format_ages(explained.metrics))
         return
     for metric in explained.metrics:  # Only the user knows whether a query measures the right thing.
-        for query in () if metric.guards else metric.queries:
+        for query in () if metric.holds else metric.queries:
             yield f"Query for {metric.name}", [f"  {format_promql(query.promql)}"]
     yield "Extensions", explained.extensions
 
@@ -354,7 +354,7 @@ def _format_requests(requests: RequestCounts) -> Iterator[str]:
 
 def _format_ages(metrics: tuple[MetricExplanation, ...]) -> Iterator[str]:
     for metric in metrics:
-        if metric.guards:
+        if metric.holds:
             continue
         if metric.ages_s is None:
             if not metric.error:

@@ -44,17 +44,16 @@ async def run(args: argparse.Namespace) -> int:
         permissions = await PermissionReader(cluster.client).read([workload.namespace])
         ranked = await rank_series(resolver, workload, args.match)
         runner = TrialRunner(resolver, cluster.client, workload)
-        candidates = await describe_candidates(
-            resolver, runner, workload, choose_rows(ranked, is_search=bool(args.match))
-        )
+        rows = choose_rows(ranked, is_search=bool(args.match))
+        candidates = await describe_candidates(resolver, runner, workload, rows, is_search=bool(args.match))
 
     subject = f"{workload.target.kind.lower()}/{workload.target.name}"
     if args.match and not candidates:
         raise CommandError(f"no series has {args.match!r} in its name or in a label")
     if not candidates:
         raise CommandError(
-            f"no series mentions {subject}, its pods or its namespace; check that Prometheus scrapes the pods, "
-            "or search other namespaces with --match"
+            f"no series mentions {subject} or its pods; check that Prometheus scrapes the pods, "
+            "or search other series with --match"
         )
     if args.output != "text":
         print_object({"metrics": candidates}, args.output)
@@ -85,7 +84,7 @@ def _build_rows(candidates: Sequence["Candidate"], args: argparse.Namespace) -> 
         value = "<none>"
         if item.per_pod is not None:
             value = format_amount(round(item.per_pod * 1000)) + ("/s" if item.is_rate else "")
-        rows.append([item.series, item.type or "<none>", value, _summarize(item), item.query.replace("\n", " ")])
+        rows.append([item.series, item.type or "<none>", value, _summarize(item), item.query])
     return rows if args.wide else [row[:-1] for row in rows]
 
 

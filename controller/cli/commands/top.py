@@ -278,6 +278,8 @@ def _shorten_error(error: str) -> str:
 def _format_note(row: Row, *, wide: bool) -> str:
     cause = row.cause or row.error
     notes = [cause if wide else _shorten_error(cause)] if cause else []
+    if row.limited_by == "hold" and not row.error:
+        notes = [cause if wide else "incomplete data", "if this lasts, run doctor"]
     if row.twin:
         notes.insert(0, "also scaled by another hpa-controller")
     if row.not_written:
@@ -288,6 +290,6 @@ def _format_note(row: Row, *, wide: bool) -> str:
 def _choose_style(row: Row) -> str:
     if row.limited_by in ("failed", "error"):
         return "red"
-    if row.limited_by in ("max", "paused", "guard") or row.not_written or row.twin:
+    if row.limited_by in ("max", "paused", "hold") or row.not_written or row.twin:
         return "yellow"
     return "green" if row.desired is not None and row.desired != row.replicas else ""

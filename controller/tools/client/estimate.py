@@ -32,7 +32,7 @@ from controller.tools.diagnosis.reader import ClusterReader
 from controller.tools.diagnosis.snapshot import Snapshot, Workload, get_target_key
 from controller.tools.errors import UsageError, describe_bug
 from controller.tools.formatting import metric_name
-from controller.tools.guards import find_guards
+from controller.tools.holds import find_holds
 from controller.tools.status import find_entry, summarize_status
 from controller.tools.summary import HpaState, summarize
 from controller.util.clock import SystemClock
@@ -233,7 +233,7 @@ def _add_attempt(
     The `view` role excludes custom and external metrics, and an hpa-controller that `is_unreached` has other sources.
     """
     readings = list(observation.readings)
-    guards = find_guards(local.autoscaler.metrics)
+    holds = find_holds(local.autoscaler.metrics)
     unread = []
     for index, reading in enumerate(observation.readings):
         if not isinstance(reading, ReadFailure):
@@ -243,7 +243,7 @@ def _add_attempt(
         fails_for_controller = entry is not None and not entry.type
         if fails_for_controller and not is_unreached and not _is_denied(reading):
             continue  # The built-in controller sends the same request.
-        unread.append(f"the guard of {guards[index]}" if index in guards else metric_name(metric))
+        unread.append(f"the hold of {holds[index]}" if index in holds else metric_name(metric))
         if entry is not None and (rebuilt := _rebuild_reading(entry, observation, now.wall_ns)):
             readings[index] = replace(rebuilt, origin=STATUS_ORIGIN)
 

@@ -33,7 +33,7 @@ _STATES: Final[dict[str, tuple[Health, str]]] = {
     "failed": ("problem", "Metrics failing"),
     "max": ("warning", "At maximum"),
     "paused": ("warning", "Paused"),
-    "guard": ("warning", "Scale-down blocked"),
+    "hold": ("warning", "Scale-down blocked"),
     "min": ("ok", "At minimum"),
     "rate": ("warning", "Rate limited"),
     "extension": ("ok", "Set by extension"),

@@ -149,11 +149,11 @@ _WORKLOAD_TIMEOUT_S: Final = 2.0
 
 
 def _rank_suspect(last: HpaState | None) -> tuple[bool, ...]:
-    """Order the HPAs by the symptoms in their last sync: an error, the maximum or a guard, and then any movement."""
+    """Order the HPAs by the symptoms in their last sync: an error, the maximum or a hold, and then any movement."""
     if last is None:
         return ()
     is_settled = last.point.current == last.point.desired == last.point.ready
-    return not last.error, last.limited_by not in ("max", "guard"), is_settled, len(set(last.trend)) <= 1
+    return not last.error, last.limited_by not in ("max", "hold"), is_settled, len(set(last.trend)) <= 1
 
 
 @dataclass

@@ -18,6 +18,7 @@ from controller.tools.diagnosis.pods import is_starting
 from controller.tools.diagnosis.remedies import Remedy
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, ServedApis, TargetKey, Workload, get_target_key
 from controller.tools.formatting import format_duration, plural, resource_name
+from controller.tools.holds import list_loads
 from controller.tools.shell import kubectl
 from controller.tools.summary import Row
 from controller.util.timestamps import NANOSECONDS
@@ -232,7 +233,9 @@ def check_at_max(
         if hpa.status.replicas_current >= hpa.spec.replicas_max and since_ns >= _PINNED_NS and hpa.key not in explained:
             text = f"limited by maxReplicas {hpa.spec.replicas_max} for {format_duration(since_ns)}"
             remedy = "if more replicas lower the metric, raise maxReplicas"
-            if any(has_value_target(metric) or resource_name(metric) == "memory" for metric in hpa.spec.metrics):
+            if any(
+                has_value_target(metric) or resource_name(metric) == "memory" for metric in list_loads(hpa.spec.metrics)
+            ):
                 remedy = "check that more replicas lower the metric, which is often false for memory and Value targets"
             yield Finding(Code.PINNED_AT_MAX, text, remedy, "advice", about=hpa.key)
 

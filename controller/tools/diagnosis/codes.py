@@ -172,6 +172,7 @@ class Code(StrEnum):
     NOT_CHECKED = "not-checked", Fix.DECISION, "", Trait.NOT_CHECKED
     OWNER_REPEATED = "owner-repeated", Fix.DECISION
     QUANTITY_ALTERED = "quantity-altered", Fix.DECISION
+    QUERY_NAME_CLASH = "query-name-clash", Fix.DECISION
     SAME_NAME = "same-name", Fix.DECISION
     SERVER_FIELD = "server-field", Fix.DECISION
     STATUS_IGNORED = "status-ignored", Fix.DECISION

@@ -1,19 +1,19 @@
-"""Rules about what holds the replica count on purpose: a pause or a guard. The status is their evidence."""
+"""Rules about what holds the replica count on purpose: a pause or a hold. The status is their evidence."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from controller.algorithm.behavior import get_windows_ns
 from controller.api.extensions import PREFIX
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.spec import Autoscaler
+from controller.api.spec import Autoscaler, Settings
 from controller.api.status import Status
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, Snippet
-from controller.tools.guards import describe_closed_guard
 from controller.tools.shell import kubectl
-from controller.tools.status import describe_active_pause, list_failed_metrics
+from controller.tools.status import describe_active_pause, read_hold
 from controller.tools.summary import Row
-from controller.util.timestamps import parse_rfc3339
+from controller.util.timestamps import NANOSECONDS, parse_rfc3339
 from controller.util.version import PROGRAM
 
 END_PAUSE: Final = "if the pause is no longer needed, end it"
@@ -55,8 +55,22 @@ def suggest_resume(hpa: Autoscaler) -> Snippet:
     return (kubectl("hpa", "resume", hpa.key),)
 
 
-def check_guards(hpa: Autoscaler, status: Status) -> Iterator[Finding]:
-    """Report a guard that blocks scale-downs while all other metrics have a value."""
-    text = describe_closed_guard(hpa.metrics, list_failed_metrics(hpa, status))
-    if text:
-        yield Finding(Code.DATA_INCOMPLETE, text, "check the metric's scrape targets in Prometheus", "advice")
+def check_holds(hpa: Autoscaler, status: Status) -> Iterator[Finding]:
+    """Report a hold that blocks a scale-down. Only Prometheus can tell a new scrape target from a failing one."""
+    if text := read_hold(hpa, status):
+        text += "; this is normal for a few minutes after scrape targets change"
+        yield Finding(Code.DATA_INCOMPLETE, text, "", "advice", needs_review=True)
+
+
+def check_window(hpa: HorizontalPodAutoscaler, needed_s: int) -> Iterator[Finding]:
+    """Report a scale-down stabilization window that ends before a hold can begin."""
+    window_ns = Settings().downscale_stabilization_ns
+    if hpa.spec.behavior is not None:
+        _, window_ns = get_windows_ns(hpa.spec.behavior, Settings())
+    if window_ns < needed_s * NANOSECONDS:
+        text = (
+            f"the scale-down stabilization window of {window_ns // NANOSECONDS}s is shorter than four scrapes, "
+            "so a gap in monitoring can cause a scale-down before the hold begins"
+        )
+        remedy = f"set spec.behavior.scaleDown.stabilizationWindowSeconds to at least {needed_s}"
+        yield Finding(Code.PROMETHEUS_UNGUARDED, text, remedy, "advice")

@@ -12,19 +12,33 @@ from controller.algorithm.result import Proposal
 from controller.api.annotations import ANNOTATION, read_queries
 from controller.api.observed import PodsReading, QueryTrace, ReadFailure, Reading, Sample, Scale
 from controller.api.selectors import LabelSelector
-from controller.api.spec import Autoscaler, ExternalMetric, ObjectMetric, PodsMetric, has_value_target
+from controller.api.spec import (
+    Autoscaler,
+    ExternalMetric,
+    ObjectMetric,
+    PodsMetric,
+    Reference,
+    get_source_name,
+    has_value_target,
+)
 from controller.metrics.prometheus.promql.literals import PromqlError
+from controller.metrics.prometheus.promql.patterns import is_allowed_pattern
 from controller.metrics.prometheus.promql.queries import restrict_to_namespace
 from controller.tools.diagnosis.codes import Code
-from controller.tools.diagnosis.finding import Finding
+from controller.tools.diagnosis.finding import Finding, format_resource_type
 from controller.tools.diagnosis.metrics_apis import NOT_INSTALLED
 from controller.tools.diagnosis.reports import get_field
 from controller.tools.diagnosis.snapshot import DecidedSync, Review
 from controller.tools.diagnosis.spec import ANNOTATIONS_PATH
 from controller.tools.formatting import describe_source, format_replicas, metric_name, resource_name
-from controller.tools.guards import find_guards
-from controller.tools.query_shape import QueryShape
+from controller.tools.holds import find_holds, is_empty
+from controller.tools.query_shape import VALUE_ON_SUM, MetricSelector, QueryShape
+from controller.tools.shell import Command, kubectl
 from controller.util.timestamps import NANOSECONDS
+
+_NamedMetric = PodsMetric | ObjectMetric | ExternalMetric
+_NAME_PREFIX_LENGTH: Final = 50
+"""A generated pod name keeps at least this much of its workload's name."""
 
 _FIRST_SAMPLE_NS: Final = 300 * NANOSECONDS
 """The time that Prometheus gets to discover and scrape a new pod."""
@@ -48,37 +62,88 @@ def check_query_annotation(hpa: Autoscaler, manifest: Mapping[str, Any]) -> Iter
     if queries.problem:
         text = f"all Pods, Object and External metrics will fail: {queries.problem}"
         yield Finding(Code.QUERIES_UNREADABLE, text, f"correct the annotation {ANNOTATION}", "advice", path)
-    selectors = {
-        metric.metric.name: metric.metric.selector
-        for metric in hpa.spec.metrics
-        if isinstance(metric, PodsMetric | ObjectMetric | ExternalMetric)
-    }
-    unguarded = selectors.keys() - find_guards(hpa.spec.metrics).values()
+    metrics = {item.metric.name: item for item in hpa.spec.metrics if isinstance(item, _NamedMetric)}
+    holds = {get_source_name(hpa.spec.metrics[index]): name for index, name in find_holds(hpa.spec.metrics).items()}
     for name, query in queries.by_metric.items():
         failure = f"metric {name} will fail"
-        try:
-            restrict_to_namespace(query, hpa.namespace or "default")
-        except PromqlError as error:
-            yield Finding(Code.QUERY_REFUSED, f"{failure}: {error}", "correct its query", "advice", path)
-        else:
-            if name in unguarded and QueryShape(query).has_unchecked_zero:
-                yield replace(report_unguarded(name), path=path)
-        if name not in selectors:
+        if problem := _find_refusal(query, hpa):
+            finding = Finding(Code.QUERY_REFUSED, f"{failure}: {problem}", "correct its query", "advice", path)
+            load = holds.get(name, name)
+            if load in metrics and (
+                command := _suggest_replacement(hpa, metrics[load], queries.by_metric.get(load, ""))
+            ):
+                finding = replace(finding, remedy=DERIVE, snippet=(command,))
+            yield finding
+        elif name in metrics and name not in holds:
+            findings = _check_text(metrics[name], QueryShape(query), has_hold=name in holds.values())
+            yield from (replace(finding, path=path) for finding in findings)
+
+        if name not in metrics:
             text = f"spec.metrics has no Pods, Object or External metric named {name}"
             yield Finding(Code.QUERY_UNUSED, text, "correct the name, or remove its query", "advice", path)
-        elif selectors[name] not in (None, LabelSelector()):
+        elif metrics[name].metric.selector not in (None, LabelSelector()):
             text = f"{failure} because it has both a query and a selector"
             yield Finding(Code.QUERY_REFUSED, text, "move the selector's labels into the query", "advice", path)
+
+
+def _find_refusal(query: str, hpa: Autoscaler) -> str:
+    try:
+        restrict_to_namespace(query, hpa.namespace or "default")
+    except PromqlError as error:
+        return str(error)
+    return ""
+
+
+def _check_text(metric: _NamedMetric, shape: QueryShape, *, has_hold: bool) -> Iterator[Finding]:
+    name = metric.metric.name
+    if shape.has_unchecked_zero and not has_hold:
+        yield report_unguarded(name)
+    if has_value_target(metric) and shape.is_sum:
+        text = f"the query for {name} {VALUE_ON_SUM}"
+        remedy = "set the target's type to AverageValue, unless more pods lower the value"
+        yield Finding(Code.PROMETHEUS_WRONG_VALUE, text, remedy, "advice", metric=metric_name(metric))
+
+
+def build_replace_command(namespace: str, target: Reference, name: str, *source: str) -> Command:
+    """Build the dry run of `create` that replaces a metric. `source` has the flags for the new metric."""
+    scope = [f"--namespace={namespace}"] if namespace else []
+    workload = f"{format_resource_type(target)}/{target.name}"
+    return kubectl("hpa", "create", workload, *scope, f"--replace-metric={name}", *source, "--dry-run")
+
+
+def _suggest_replacement(hpa: Autoscaler, metric: _NamedMetric, query: str) -> Command | None:
+    """Replace a metric whose hold is refused, or whose query has the pattern for pod names of version 0.5."""
+    target = hpa.spec.target
+    if not _find_refusal(query, hpa):
+        target_type = "Value" if has_value_target(metric) else "AverageValue"
+        source = (f"--query={query.strip()}", f"--target-type={target_type}")
+        return build_replace_command(hpa.namespace, target, metric.metric.name, *source)
+
+    try:
+        shape = QueryShape(query)
+    except PromqlError:
+        return None
+    if len(shape.main_uses) != 1 or not shape.keeps_unit:
+        return None
+    selector = shape.main_uses[0].selector
+    refused = [item for item in selector.matchers if "~" in item.operator and not is_allowed_pattern(item.value)]
+    prefix = target.name[:_NAME_PREFIX_LENGTH].replace(".", "[.]")
+    selects_own_pods = all("pod" in item.label and item.value.startswith(prefix) for item in refused)
+    if not refused or not selects_own_pods:
+        return None
+    kept = MetricSelector(selector.name, tuple(item for item in selector.matchers if item not in refused))
+    return build_replace_command(hpa.namespace, target, metric.metric.name, f"--metric={kept}")
 
 
 def check_readings(sync: DecidedSync) -> Iterator[Finding]:
     """Check the queries behind each metric that a sync evaluated."""
     if sync.decision.evaluation is None:
         return
-    guards = find_guards(sync.hpa.metrics)
+    holds = find_holds(sync.hpa.metrics)
     for index, reading in enumerate(sync.inputs.observation.readings[: len(sync.hpa.metrics)]):
         # An empty result is how a guard blocks a scale-down.
-        if index not in guards or isinstance(reading, ReadFailure):
+        has_failed = isinstance(reading, ReadFailure) and not is_empty(reading)
+        if index not in holds or has_failed:
             yield from check_queries(sync.inputs, index)
 
 
@@ -133,7 +198,7 @@ def is_averaged_twice(inputs: SyncInputs, index: int) -> bool:
     metric = metrics[index]
     if not isinstance(metric, ObjectMetric | ExternalMetric) or has_value_target(metric):
         return False
-    if metric.metric.name in find_guards(metrics).values():  # `create` has examined the series.
+    if metric.metric.name in find_holds(metrics).values():  # `create` has examined the series.
         return False
 
     with suppress(PromqlError):  # A rule may use an extension of PromQL.
@@ -151,7 +216,7 @@ def report_ignored_selector(query: str, matchers: str, remedy: str = "") -> Find
 def report_unguarded(name: str) -> Finding:
     """Report a query that reads 0 while monitoring fails, as those that version 0.4 derived do."""
     text = (
-        f"the query for {name} reads absent series as 0 and has no guard, "
+        f"the query for {name} reads absent series as 0 and has no hold, "
         "so a gap in monitoring can scale the workload down to its minimum"
     )
     remedy = "derive the metric again with the flag --replace-metric of `create`, or remove the part after `or`"
@@ -251,6 +316,10 @@ def apply_review(findings: Sequence[Finding], review: Review) -> list[Finding]:
 def _is_replaced(finding: Finding, review: Review) -> bool:
     if finding.code is Code.PROMETHEUS_DOUBTFUL and finding.severity == "advice":  # The review settles a doubt.
         return finding.needs_review and not review.skipped
+    if (
+        finding.code is Code.DATA_INCOMPLETE and review.queries and not review.skipped
+    ):  # The review reports a hold that lasts.
+        return True
 
     others = [
         item

@@ -94,7 +94,7 @@ HPA_RULES: Final = declare_rules(
     workload.check_other_writers,
     workload.check_other_adapters,
     pods.check_samples,
-    holds.check_guards,
+    holds.check_holds,
     holds.check_pause,
     writes.check_synced,
     writes.check_rejected,

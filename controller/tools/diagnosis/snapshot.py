@@ -184,7 +184,7 @@ class DecidedSync:
         self.ready = get_ready_pods_count(self.pods)
         self.replicas = self.proposed = self.decision.replicas or 0
         self.change = 0 if self.decision.desired is None else self.decision.desired - self.replicas
-        index = find_deciding_metric(self.decision)
+        index = find_deciding_metric(self.hpa.spec, self.decision)
         evaluation = self.decision.evaluation
         self.index = index or 0
         self.metric = inputs.autoscaler.metrics[self.index]

@@ -37,7 +37,7 @@ from controller.tools.formatting import (
     plural,
     resource_name,
 )
-from controller.tools.guards import find_guards
+from controller.tools.holds import find_holds
 from controller.tools.summary import get_pod_samples, get_used_samples, get_values_milli
 from controller.util.timestamps import NANOSECONDS
 
@@ -319,14 +319,14 @@ def _check_last_scale_up(sync: DecidedSync, earlier: Sequence[DecidedSync]) -> I
 
 def check_values(sync: DecidedSync, earlier: Sequence[DecidedSync] = ()) -> Iterator[Finding]:
     """Report values that are negative, constant, only growing or counted twice. Most checks work with any source."""
-    guards = find_guards(sync.hpa.metrics)
     for index in range(len(sync.hpa.metrics)):
-        if index not in guards:
-            yield from check_value(sync, index, earlier)
+        yield from check_value(sync, index, earlier)
 
 
 def check_value(sync: DecidedSync, index: int, earlier: Sequence[DecidedSync] = ()) -> Iterator[Finding]:
-    """Yield the findings for the metric at `index`."""
+    """Yield the findings for the metric at `index`. A hold has no value to judge."""
+    if index in find_holds(sync.hpa.metrics):
+        return
     metric = sync.hpa.metrics[index]
     evaluation = sync.decision.evaluation
     if evaluation is None or not isinstance(result := evaluation.results[index], Proposal):

@@ -62,6 +62,7 @@ from controller.tools.diagnosis.snapshot import (
 from controller.tools.diagnosis.spec import list_metrics
 from controller.tools.diagnosis.syncs import count_revisions, depends_on_pods, is_at_limit, list_container_names
 from controller.tools.formatting import format_amount, format_replicas, plural, resource_name
+from controller.tools.holds import list_loads
 from controller.tools.shell import kubectl
 
 _BUILT_IN_GROUPS: Final = ("", "apps", "batch", "extensions")
@@ -162,7 +163,7 @@ def check_selector(hpa: Autoscaler, workload: Workload) -> Iterator[Finding]:
             text += f": its CRD sets only {' and '.join(sorted(workload.scale_paths))}"
             remedy = f"add subresources.scale.labelSelectorPath to the CRD, and {remedy}"
         yield Finding(Code.SELECTOR_MISSING, text, remedy)
-    elif workload.has_listed_pods and scale.status_replicas and any(map(depends_on_pods, hpa.metrics)):
+    elif workload.has_listed_pods and scale.status_replicas and any(map(depends_on_pods, list_loads(hpa.metrics))):
         pods = [item.pod for item in list_own_pods(hpa.spec.target, workload) if not item.pod.deleted]
         text = (
             f"the selector {scale.selector} matches {len(pods)} {plural('pod', len(pods))} "
@@ -322,7 +323,7 @@ def check_foreign_pods(hpa: Autoscaler, workload: Workload, sync: DecidedSync | 
         for name, item in foreign.items()
         if name in breaking or not (item.pod.deleted or item.pod.phase == "Failed")
     )
-    if not owners or not any(map(depends_on_pods, hpa.metrics)):
+    if not owners or not any(map(depends_on_pods, list_loads(hpa.metrics))):
         return
     target = format_target(hpa.spec.target)
     names = ", ".join(sorted(owners)[:_OWNERS_SHOWN]) + (" and others" if len(owners) > _OWNERS_SHOWN else "")

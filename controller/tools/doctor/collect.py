@@ -231,7 +231,7 @@ def _list_readings(key: str, metrics: Sequence[MetricExplanation]) -> list[Metri
     return [
         MetricReading(key, item.name, item.current, item.target, tuple(query.promql for query in item.queries))
         for item in metrics
-        if item.type in ("Pods", "Object", "External") and not item.error and not item.guards
+        if item.type in ("Pods", "Object", "External") and not item.error and not item.holds
     ]
 
 

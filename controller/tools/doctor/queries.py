@@ -38,22 +38,25 @@ from controller.metrics.prometheus.rules import AdapterRules, DiscoveryRule
 from controller.metrics.router import ANNOTATED
 from controller.tools.client.rules import check_syntax, render_example
 from controller.tools.diagnosis.codes import Code
-from controller.tools.diagnosis.finding import Finding, Severity, format_resource_type
-from controller.tools.diagnosis.holds import REPAIR_TARGET
+from controller.tools.diagnosis.finding import Finding, Severity
+from controller.tools.diagnosis.holds import REPAIR_TARGET, check_window
 from controller.tools.diagnosis.prometheus import (
     DERIVE,
     DERIVE_UNINSTALLED,
+    build_replace_command,
     check_queries,
     report_ignored_selector,
     report_unguarded,
 )
 from controller.tools.diagnosis.snapshot import Review
+from controller.tools.doctor.holds import explain_hold
 from controller.tools.doctor.rules import explain_unlisted, find_rule, map_labels, review_usage
 from controller.tools.doctor.targets import TargetInspector
 from controller.tools.formatting import describe_source, format_names, format_replicas, metric_name, resource_name
-from controller.tools.guards import find_guards
+from controller.tools.holds import find_holds
 from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver.combination import list_parts
+from controller.tools.resolver.definition import get_window_min_s
 from controller.tools.resolver.emptiness import Cause, check_range, explain_empty, find_absent, list_down
 from controller.tools.resolver.manifests import NamedMetric
 from controller.tools.resolver.model import Overrides, Plan, UnresolvedError, WorkloadFacts
@@ -61,11 +64,11 @@ from controller.tools.resolver.ownership import NAMESPACE_LABEL
 from controller.tools.resolver.rendering import format_range
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.resolver.samples import SCRAPES_PER_WINDOW
-from controller.tools.resolver.scraping import HEALTH_NAMES
+from controller.tools.resolver.scraping import is_liveness
 from controller.tools.resolver.trial import TrialRunner
 from controller.tools.resolver.written import USES_MAX, QueryCheck, check_query
 from controller.tools.scrape_targets import describe_targets
-from controller.tools.shell import Command, kubectl
+from controller.tools.shell import Command
 from controller.tools.summary import get_values_milli
 
 _DERIVE_FOR_KEDA: Final = "derive a query for the trigger, and see its effect"
@@ -120,14 +123,14 @@ async def review_sync(
 
     readings = sync.observation.readings
     evaluation = sync.decide().evaluation
-    guarded_names = find_guards(hpa.spec.metrics)
-    guards = {name: readings[index] for index, name in guarded_names.items()}
+    held_names = find_holds(hpa.spec.metrics)
+    holds = {name: readings[index] for index, name in held_names.items()}
 
     for index, metric in enumerate(hpa.spec.metrics):
-        if not isinstance(metric, NamedMetric) or index in guarded_names:
+        if not isinstance(metric, NamedMetric) or index in held_names:
             continue
         name = metric.metric.name
-        reviewer = _MetricReviewer(inputs, hpa, workload, metric, review, guards.get(name))
+        reviewer = _MetricReviewer(inputs, hpa, workload, metric, review, holds.get(name))
         try:
             if name in triggers:
                 await reviewer.review_trigger(triggers[name])
@@ -180,7 +183,7 @@ class _MetricReviewer:
         workload: WorkloadFacts,
         metric: NamedMetric,
         review: Review,
-        guard: Reading | None,
+        hold: Reading | None,
     ) -> None:
         if isinstance(metric, ObjectMetric) and metric.described.kind != "Namespace":
             workload = msgspec.structs.replace(workload, services=(*workload.services, metric.described.name))
@@ -192,7 +195,7 @@ class _MetricReviewer:
         self._metric = metric
         self._name = metric.metric.name
         self._review = review
-        self._guard = guard
+        self._hold = hold
         rules = inputs.rules or AdapterRules()
         self._rules = rules.external if isinstance(metric, ExternalMetric) else rules.custom
         self._rule: DiscoveryRule | None = None
@@ -263,7 +266,7 @@ class _MetricReviewer:
             await self._check_lag(check, proposed)
         elif not trace.non_finite:
             await self._review_missing(reading, shape)
-        if shape.has_unchecked_zero and self._guard is None and not self._review.findings:
+        if shape.has_unchecked_zero and self._hold is None and not self._review.findings:
             finding = report_unguarded(self._name)
             await self._add_with_command(finding.code, finding.text, shape, finding.remedy, "advice")
 
@@ -314,7 +317,9 @@ class _MetricReviewer:
         if isinstance(reading, ReadFailure) and reading.queries[0].series_count:
             await self._add_with_command(Code.PROMETHEUS_NO_DATA, reading.message, shape, "correct the query")
             return
-        cause = await self._explain_guard() or await self._explain_empty(shape)
+        cause = await self._explain_empty(shape)
+        if not cause.may_derive or cause.is_idle:  # Otherwise, the query is at fault.
+            cause = await self._explain_hold() or cause
         may_read_other_pods = isinstance(self._metric, PodsMetric) and cause.code is not Code.PROMETHEUS_NO_RULE
         if may_read_other_pods and (text := await self._explain_other_pods(shape)):
             await self._add_with_command(Code.PROMETHEUS_NO_DATA, f"{subject} {text}", shape)
@@ -327,17 +332,16 @@ class _MetricReviewer:
             return ""
         selector = await self._strip_places(shape.main_uses[0].selector)
         try:
-            selection = (await self._resolver.infer(self._workload, selector, is_written=True)).selection
+            selection = (await self._resolver.infer(self._workload, selector)).selection
         except UnresolvedError:
             return ""
         if not selection.owner_label:
             exporter = describe_targets([selection.series[0].labels]) or "an exporter"
-            return (
-                f"returns no value for the pods: {selector.name} comes from {exporter}, so it needs an External metric"
-            )
+            return f"returns no value for the pods: {selector.name} comes from {exporter}, so it needs an Object metric"
         use = shape.main_uses[0]
         groups_by_label = any(selection.pod_label in item.labels for item in use.aggregations)
-        if selection.pod_label != "pod" and not (groups_by_label or use.selector.mentions(selection.pod_label)):
+        mentions_label = any(item.selector.mentions(selection.pod_label) for item in shape.uses)
+        if selection.pod_label != "pod" and not (groups_by_label or mentions_label):
             return f"returns no value for the pods: {selection.evidence[0]}"
         return ""
 
@@ -346,7 +350,8 @@ class _MetricReviewer:
         subject = f"the query for {self._name}"
         absent = await find_absent(self._resolver, shape) if shape.has_fallback else []
         if absent and len(absent) == len(shape.main_uses):
-            await self._review_fallback(subject, shape)
+            if not await self._report_hold(shape):
+                await self._review_fallback(subject, shape)
             return QueryCheck(shape)
         for use in shape.main_uses[:USES_MAX] if shape.has_fallback else ():
             if use.is_rate and (cause := await check_range(self._resolver, use)):
@@ -370,7 +375,9 @@ class _MetricReviewer:
 
     async def _review_fallback(self, subject: str, shape: QueryShape) -> None:
         """Report a value that comes only from a fallback, unless the load is just absent."""
-        if any(use.is_fallback and not use.counts_scrapes and not _is_liveness(use.selector) for use in shape.uses):
+        first = next((use for use in shape.uses if use.is_fallback), None)
+        reads_other_load = first is not None and not first.counts_scrapes and not is_liveness(first.selector.name)
+        if reads_other_load:
             self._review.skipped = f"the series of {self._name} were not examined: only the part after `or` has any"
             return
         use = shape.main_uses[0]
@@ -384,8 +391,8 @@ class _MetricReviewer:
     async def _report_cause(self, subject: str, cause: Cause, shape: QueryShape) -> None:
         text = f"{subject}: {cause.text}"
         is_silent_gauge = cause.is_of_own_pods and not shape.main_uses[0].is_rate
-        if cause.code is Code.PROMETHEUS_TARGET_DOWN:
-            self._add(cause.code, text, REPAIR_TARGET)
+        if cause.remedy or cause.code is Code.PROMETHEUS_TARGET_DOWN:
+            self._add(cause.code, text, cause.remedy or REPAIR_TARGET)
         elif is_silent_gauge:
             remedy = "a silent pod may be saturated; add a second metric, such as CPU, or a fallback count"
             self._add(cause.code, text, remedy)
@@ -399,16 +406,30 @@ class _MetricReviewer:
         uses = shape.main_uses
         return bool(uses) and await self._resolver.exists(await self._strip_places(uses[0].selector))
 
-    async def _explain_guard(self) -> Cause | None:
-        guard = self._guard
-        if guard is None or not guard.queries or guard.queries[0].series_count != 0:
+    async def _report_hold(self, shape: QueryShape) -> bool:
+        """Report a hold that lasts, and return whether there is one."""
+        if cause := await self._explain_hold():
+            await self._report_cause(f"the hold of {self._name} blocks scale-down", cause, shape)
+        return cause is not None
+
+    async def _explain_hold(self) -> Cause | None:
+        """Return the cause of a hold that lasts, or None."""
+        hold = self._hold
+        if hold is None or not hold.queries or hold.queries[0].series_count is None:
             return None
-        return await self._targets.explain_guard(QueryShape(guard.queries[0].promql))
+        is_released = any(value <= 0 for value in get_values_milli(hold, self._metric).values())
+        if is_released:
+            return None
+        shape = QueryShape(hold.queries[0].promql)
+        return await explain_hold(
+            self._resolver, self._workload, shape, is_per_pod=isinstance(self._metric, PodsMetric)
+        )
 
     async def _check_targets(self, check: QueryCheck) -> None:
         """Report scrape targets whose share of the load is missing from the value."""
-        if self._guard is not None and (cause := await self._explain_guard()):
-            await self._report_cause(f"the guard of {self._name} blocks scale-down", cause, check.shape)
+        if self._hold is not None:
+            self._review.findings += check_window(self._hpa, get_window_min_s(plan for _, plan in check.plans))
+        if await self._report_hold(check.shape):
             return
         for _, plan in check.plans:
             if plan.targets is None or not plan.targets.is_exclusive:
@@ -419,7 +440,7 @@ class _MetricReviewer:
                 if pods := await self._targets.list_unscraped(plan.targets.up):
                     text = f"the pod {format_names(pods)} is not scraped, so {self._name} may be too low"
                     self._add(Code.PROMETHEUS_TARGET_DOWN, text, "correct the scrape configuration")
-            elif not plan.selection.owner_label and not plan.replica_labels:
+            elif not plan.selection.owner_label:
                 lost = await self._targets.list_lost(MetricSelector("up", plan.targets.matchers))
                 if lost:
                     names = describe_targets(up.labels for up in lost)
@@ -430,7 +451,7 @@ class _MetricReviewer:
         text = f"Prometheus cannot scrape {targets}"
         if isinstance(self._metric, PodsMetric):
             self._add(Code.PROMETHEUS_TARGET_DOWN, f"{text}, so {self._name} lacks a pod", REPAIR_TARGET, "advice")
-        else:
+        elif self._hold is None:  # A hold covers a target that is only starting, and is reported if it lasts.
             severity: Severity = "advice" if "instance" in plan.copy_labels else "problem"
             self._add(Code.PROMETHEUS_TARGET_DOWN, f"{text}, so {self._name} may be too low", REPAIR_TARGET, severity)
 
@@ -440,9 +461,9 @@ class _MetricReviewer:
             return
         inferred = check.infer_target_type()
         plans = [plan for _, plan in check.plans]
-        # A name is only a guess, which the user may have overruled when creating the HPA with its guard.
+        # A name is only a guess, which the user may have overruled when creating the HPA with its hold.
         is_certain = any(plan.is_counter or plan.selection.owner_label for plan in plans) or check.shape.kind == "ratio"
-        if self._guard is not None and not is_certain:
+        if self._hold is not None and not is_certain:
             return
         may_be_average = inferred == "Value" or (inferred is None and check.shape.kind == "average")
         if has_value_target(self._metric) and inferred == "AverageValue":
@@ -473,7 +494,7 @@ class _MetricReviewer:
         if not (use.is_rate and 0 < 2 * SCRAPES_PER_WINDOW * plan.interval_s < use.range_s):
             return
         window = format_range(round(use.range_s))
-        if any(item.counts_scrapes for item in check.shape.uses) or self._guard is not None:
+        if any(item.counts_scrapes for item in check.shape.uses):
             text = (
                 f"the range of {self._name} ({window}) was chosen for a longer scrape interval than {plan.interval_s}s"
             )
@@ -536,7 +557,7 @@ class _MetricReviewer:
     async def _is_sum_equivalent(self, shape: QueryShape, selector: MetricSelector) -> bool:
         """Return whether the maximum or average of a query merges only pods or copies, and no parts of the load."""
         try:
-            plan = await self._resolver.infer(self._workload, selector, is_written=True)
+            plan = await self._resolver.infer(self._workload, selector)
         except UnresolvedError:
             return False
         use = shape.main_uses[0]
@@ -557,10 +578,4 @@ class _MetricReviewer:
         return kept
 
     def _format_command(self, *source: str) -> Command:
-        target = self._workload.target
-        flags = (f"--namespace={self._hpa.namespace}", f"--replace-metric={self._name}", *source, "--dry-run")
-        return kubectl("hpa", "create", f"{format_resource_type(target)}/{target.name}", *flags)
-
-
-def _is_liveness(selector: MetricSelector) -> bool:
-    return selector.name == "up" or bool(re.fullmatch(HEALTH_NAMES, selector.name))
+        return build_replace_command(self._hpa.namespace, self._workload.target, self._name, *source)

@@ -14,7 +14,8 @@ from controller.tools.diagnosis.finding import Finding
 from controller.tools.explain.limits import describe_constraint
 from controller.tools.explain.response import MetricExplanation
 from controller.tools.formatting import format_replicas, plural
-from controller.tools.summary import find_binding_effect, find_closed_guard, find_deciding_metric, find_limit
+from controller.tools.holds import HELD
+from controller.tools.summary import find_binding_effect, find_deciding_metric, find_hold, find_limit
 
 _TOLERATED: Final = (Rule.WITHIN_TOLERANCE, Rule.FILLED_WITHIN_TOLERANCE)
 _LINES: Final = 2
@@ -52,17 +53,17 @@ def join_headline(action: str, reasons: Sequence[str]) -> str:
     return f"{action}: {reasons[-1][: _COLUMNS - 2]}…"
 
 
-def count_extra_pods(decision: Decision) -> int:
+def count_extra_pods(inputs: SyncInputs, decision: Decision) -> int:
     """Return how many more pods than replicas the deciding metric counted for a scale-up, as during a rollout."""
-    result = _find_proposal(decision)
+    result = _find_proposal(inputs, decision)
     replicas = decision.replicas or 0
     if result is None or not isinstance(result.details, PerPodDetails) or result.replicas <= replicas:
         return 0
     return max((result.details.samples or result.details.grouping.ready) - replicas, 0)
 
 
-def _find_proposal(decision: Decision) -> Proposal | None:
-    index = find_deciding_metric(decision)
+def _find_proposal(inputs: SyncInputs, decision: Decision) -> Proposal | None:
+    index = find_deciding_metric(inputs.autoscaler.spec, decision)
     evaluation = decision.evaluation
     result = None if index is None or evaluation is None else evaluation.results[index]
     return result if isinstance(result, Proposal) else None
@@ -88,25 +89,27 @@ def _list_reasons(inputs: SyncInputs, decision: Decision, metrics: Sequence[Metr
         return [effect.message for effect in decision.effects if effect.name == "pause"]
     if (effect := find_binding_effect(decision)) is not None:
         return [effect.message, effect.message.partition(" (")[0], f"the {effect.name} extension decided"]
-    if limit == "guard":
-        return [find_closed_guard(inputs.autoscaler.spec, decision)]
+
     failed = [metric.name for metric in metrics if metric.error]
-    if decision.path is Path.UNDECIDED and failed:
+    if limit == "hold" and not failed:
+        return [find_hold(inputs.autoscaler.spec, decision), HELD]
+    has_no_load = not any(metric.binds for metric in metrics)
+    if failed and (has_no_load or limit == "hold"):
         blocked = (
             ", which blocks a scale-down"
-            if len(failed) < sum(not metric.guards for metric in metrics) and not inputs.autoscaler.is_legacy
+            if len(failed) < sum(not metric.holds for metric in metrics) and not inputs.autoscaler.is_legacy
             else ""
         )
         return [f"{names} has no value{blocked}" for names in (failed[0], "a metric")]
-    if decision.path is not Path.METRICS or (index := find_deciding_metric(decision)) is None:
+    if decision.path is not Path.METRICS or (index := find_deciding_metric(inputs.autoscaler.spec, decision)) is None:
         return [_describe_early_exit(inputs, decision)]
 
     metric = metrics[index]
     constraint = describe_constraint(inputs, decision)
     outcome = f", so the recommendation is {metric.replicas}"
-    if extra := count_extra_pods(decision):
+    if extra := count_extra_pods(inputs, decision):
         outcome = f" on {extra} more {plural('pod', extra)} than replicas{outcome}"
-    elif (proposal := _find_proposal(decision)) and proposal.details.rule in _TOLERATED:
+    elif (proposal := _find_proposal(inputs, decision)) and proposal.details.rule in _TOLERATED:
         # Within tolerance, Object and External AverageValue targets recommend status.replicas, not spec.replicas.
         same = metric.replicas == decision.replicas
         outcome = ", which is within tolerance" + ("" if same else f" for status.replicas {metric.replicas}")

@@ -89,7 +89,7 @@ def _describe_windows(inputs: SyncInputs, decision: Decision, stabilization: Sta
         if inputs.history.recommendations == ():  # A controller's history always has an entry.
             return f"{window}: earlier recommendations are unknown"
         if entry is None:
-            return f"{window}: no recommendation {side} {stabilization.desired}"
+            return f"{window}: no recommendation {side} {max(0, stabilization.desired)}"
         at, until = _format_interval(inputs, entry.at_ns, window_ns)
         return f"{window}: {adjective} recommendation {entry.replicas} at {at}, expires at {until}"
 

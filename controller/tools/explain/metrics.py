@@ -40,7 +40,7 @@ from controller.tools.formatting import (
     metric_name,
     resource_name,
 )
-from controller.tools.guards import find_guards
+from controller.tools.holds import find_holds
 from controller.tools.summary import find_deciding_metric, sample_ages_s
 
 _NOT_READ: Final = ReadFailure("")
@@ -50,7 +50,7 @@ def explain_metrics(inputs: SyncInputs, decision: Decision) -> tuple[MetricExpla
     """Explain each metric in spec order. The result is empty if the sync did not evaluate metrics."""
     if decision.evaluation is None:
         return ()
-    deciding = find_deciding_metric(decision)
+    deciding = find_deciding_metric(inputs.autoscaler.spec, decision)
     return tuple(
         _explain_metric(inputs, decision, index, binds=index == deciding)
         for index in range(len(inputs.autoscaler.metrics))
@@ -72,8 +72,8 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
         origin=reading.origin,
         queries=explain_queries(reading),
     )
-    if guarded := find_guards(inputs.autoscaler.metrics).get(index):
-        return replace(common, guards=guarded, arithmetic=_describe_guard(guarded, result, reading))
+    if held := find_holds(inputs.autoscaler.metrics).get(index):
+        return replace(common, holds=held, arithmetic=_describe_hold(held, result, reading))
     if isinstance(result, MetricFailure):
         used, pods = _explain_pods(result.grouping, metric, None, left_out)
         # The diagnosis has a more specific fix for an empty query result.
@@ -116,10 +116,12 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
     )
 
 
-def _describe_guard(guarded: str, result: Proposal | MetricFailure, reading: Reading) -> tuple[str, ...]:
+def _describe_hold(held: str, result: Proposal | MetricFailure, reading: Reading) -> tuple[str, ...]:
+    if isinstance(result, Proposal) and result.replicas > 0:
+        return (f"the data of {held} is incomplete, which blocks a scale-down but not a scale-up",)
     if isinstance(result, Proposal):
-        return (f"the data of {guarded} is complete, so a scale-down is allowed",)
-    blocked = "the guard has no value, which blocks a scale-down but not a scale-up"
+        return (f"the data of {held} is complete, so a scale-down is allowed",)
+    blocked = "the hold has no value, which blocks a scale-down but not a scale-up"
     return (blocked, result.error) if isinstance(reading, ReadFailure) else (blocked,)
 
 

@@ -31,10 +31,10 @@ from controller.tools.explain.search import Alternatives, find_alternatives
 from controller.tools.formatting import format_replicas, plural, to_wall_ns
 from controller.tools.summary import (
     find_binding_effect,
-    find_closed_guard,
     find_deciding_metric,
     find_error,
     find_limit,
+    is_guarded,
 )
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339_ms
 
@@ -112,10 +112,10 @@ def build_entry(
 ) -> HistoryEntry:
     """Reduce a sync to an entry of the HPA's history."""
     metrics = explain_metrics(inputs, decision)
-    index = find_deciding_metric(decision)
+    index = find_deciding_metric(inputs.autoscaler.spec, decision)
     deciding = MetricExplanation("", "") if index is None else metrics[index]
     effect = find_binding_effect(decision)
-    extra = count_extra_pods(decision)
+    extra = count_extra_pods(inputs, decision)
     notes = (
         _find_error(inputs, decision, write),
         effect and effect.name,
@@ -140,8 +140,8 @@ def build_entry(
 
 def _find_error(inputs: SyncInputs, decision: Decision, write: Write | None) -> str:
     """Return the error of a sync. A guard that blocks a scale-down works as intended."""
-    is_guarded = not isinstance(write, WriteFailed) and find_closed_guard(inputs.autoscaler.spec, decision)
-    return "" if is_guarded else find_error(decision, write)
+    is_intended = not isinstance(write, WriteFailed) and is_guarded(inputs.autoscaler.spec, decision)
+    return "" if is_intended else find_error(decision, write)
 
 
 def classify(decision: Decision, write: Write | None) -> EntryKind:

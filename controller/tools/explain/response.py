@@ -50,7 +50,7 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
         remedy: A suggested fix for `error`, or "".
         commands: The commands for that fix. They only read.
         queries: The Prometheus queries, if any.
-        guards: For a guard, the name of the metric that it guards. A guard has no value, target or error.
+        holds: For a hold, the name of the metric whose data it checks. A hold has no value, target or error.
     """
 
     name: str
@@ -69,7 +69,7 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
     origin: str = ""
     remedy: str = ""
     queries: tuple[QueryExplanation, ...] = ()
-    guards: str = ""
+    holds: str = ""
     commands: tuple[Command, ...] = ()
 
 
@@ -281,14 +281,14 @@ PODS_SHOWN: Final = 12
 
 def list_steps(explained: Explanation, *, has_errors: bool = True) -> list[tuple[str, tuple[str, ...]]]:
     """Return the title and lines of each step of the calculation. Indented lines are details of the line before."""
-    measures = [metric for metric in explained.metrics if not metric.guards]
+    measures = [metric for metric in explained.metrics if not metric.holds]
     steps = []
     for number, metric in enumerate(measures, 1):
         mark = ", highest recommendation" if metric.binds and len(measures) > 1 else ""
         title = f"Metric {number} of {len(measures)}: {metric.name} ({metric.type}){mark}"
         steps.append((title, tuple(_format_metric(metric, has_error=has_errors))))
     steps += (
-        (f"Guard of {metric.guards}", tuple(_format_metric(metric))) for metric in explained.metrics if metric.guards
+        (f"Hold of {metric.holds}", tuple(_format_metric(metric))) for metric in explained.metrics if metric.holds
     )
     return [*steps, ("Stabilization and limits", explained.windows), ("Extensions", explained.extensions)]
 

@@ -31,7 +31,7 @@ from controller.tools.explain.changes import (
     store_recommendation,
 )
 from controller.tools.formatting import format_duration, format_replicas, format_time_after, metric_name, resource_name
-from controller.tools.guards import find_guards
+from controller.tools.holds import find_holds
 from controller.tools.summary import find_disabled_direction
 from controller.util.timestamps import NANOSECONDS, parse_rfc3339
 
@@ -170,9 +170,9 @@ class _Search:
             return
         # After a rescale, vary this sync. Otherwise predict the next sync, whose history includes this one.
         base: tuple[Change, ...] = () if decision.rescales else (AdvanceTime(_NEXT_NS),)
-        guards = find_guards(self._inputs.autoscaler.metrics)
+        holds = find_holds(self._inputs.autoscaler.metrics)
         for index in range(len(self._inputs.autoscaler.metrics)):
-            level = None if index in guards else get_level(self._inputs, decision, index)
+            level = None if index in holds else get_level(self._inputs, decision, index)
             if level is not None and level.level >= 0:
                 self._add_threshold(level, decision.desired, base, up=True)
                 self._add_threshold(level, decision.desired, base, up=False)
@@ -243,12 +243,10 @@ class _Search:
             return
 
         metrics = self._inputs.autoscaler.metrics
-        guards = find_guards(metrics)
+        holds = find_holds(metrics)
         condition = f"if {', '.join(metric_name(metrics[index]) for index in failed)} were removed from the HPA"
-        if guards.keys() >= set(failed):
-            condition = (
-                f"if the data of {', '.join(guards[index] for index in failed)} were complete and had this value"
-            )
+        if holds.keys() >= set(failed):
+            condition = f"if the data of {', '.join(holds[index] for index in failed)} were complete and had this value"
         change = KeepMetrics(healthy)
         desired = self._decide(apply_changes(self._inputs, (change,)))
         if desired is not None:

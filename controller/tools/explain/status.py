@@ -12,6 +12,7 @@ from controller.tools.diagnosis.metrics_apis import suggest_fix, suggest_query_f
 from controller.tools.explain.headline import describe_paused_at_zero, join_headline, list_diagnosed_reasons
 from controller.tools.explain.response import Explanation, MetricExplanation, RequestCounts
 from controller.tools.formatting import format_replicas, metric_name
+from controller.tools.holds import HELD
 from controller.tools.status import can_follow, describe_active_pause
 from controller.tools.summary import HpaState, MetricValue
 
@@ -101,9 +102,11 @@ def _list_reasons(facts: Facts, needed: int | None) -> list[str]:
             return [describe_active_pause(facts.hpa, facts.status)]
         case "extension":
             return [*_list_extension_messages(facts.status)[:1], "an extension decided"]
-        case "guard" | "error":
+        case "hold" if not state.error:
+            return [state.cause, HELD]
+        case "error":
             return [state.cause]
-        case "failed":
+        case "hold" | "failed":
             failed = [metric.name for metric in state.point.metrics if metric.value is None]
             blocked = ", which blocks a scale-down" if 0 < len(failed) < len(state.point.metrics) else ""
             return [f"{name} has no value{blocked}" for name in (*failed[:1], "a metric")]

@@ -49,7 +49,7 @@ from controller.util.text import escape_controls, escape_json_controls, printabl
 UNDECODABLE = "Undecodable"
 """The error kind for syntax errors and type mismatches."""
 
-_ERROR_CODES: Final = (Code.UNKNOWN_FIELD, Code.QUERY_REFUSED, Code.QUERIES_UNREADABLE)
+_ERROR_CODES: Final = (Code.UNKNOWN_FIELD, Code.QUERY_REFUSED, Code.QUERIES_UNREADABLE, Code.QUERY_NAME_CLASH)
 """The API server accepts these mistakes, but kubectl's strict validation or the controller rejects them."""
 
 WARNING_CODES: Final = frozenset(code.value for code in Code if code not in _ERROR_CODES)
@@ -163,6 +163,8 @@ def lint(loaded: Sequence[Loaded], gates: Gates) -> list[LintResult]:
     for group in groups.values():
         snapshot = manifests.build_snapshot(group, gates)
         by_key = {hpa.key: admission for hpa, admission in zip(snapshot.hpas, group, strict=True)}
+        for finding in lint_rules.check_query_names(snapshot.hpas):
+            findings[by_key[finding.about].document].append(finding)
         # A conflict between two HPAs has a path, and therefore a warning, only for the HPA that causes it.
         for finding in diagnose(snapshot):
             if finding.path and (not by_key[finding.about].errors or Trait.WITHOUT_SPEC in finding.code.traits):

@@ -7,6 +7,8 @@ import difflib
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from controller.api.annotations import ANNOTATION, get_queries
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Gates
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
@@ -229,6 +231,22 @@ def check_same_name(admission: Admission, first: Admission) -> Iterator[Finding]
     if first is not admission and admission.document.name:
         text = f"this HPA overwrites the HPA of the same name at {first.document.location}"
         yield _warn(Code.SAME_NAME, ("metadata", "name"), text, "rename one")
+
+
+def check_query_names(hpas: Sequence[HorizontalPodAutoscaler]) -> Iterator[Finding]:
+    """Report each HPA that gives a metric another query than an earlier HPA of the same namespace does."""
+    first: dict[str, tuple[str, str]] = {}
+    for hpa in hpas:
+        for name, query in get_queries(hpa.metadata).by_metric.items():
+            # client-go requests an External metric in lower case.
+            owner, known = first.setdefault(name.lower(), (hpa.name, query))
+            if known != query:
+                text = (
+                    f"the HPA {owner} defines the metric {name} differently, "
+                    "which can stop both HPAs, because a request to a metrics API does not name its HPA"
+                )
+                path = ("metadata", "annotations", ANNOTATION)
+                yield Finding(Code.QUERY_NAME_CLASH, text, "rename it in one of them", path=path, about=hpa.key)
 
 
 def check_missing_target(admission: Admission, unscaled: Sequence[Document]) -> Iterator[Finding]:

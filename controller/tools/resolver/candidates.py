@@ -12,8 +12,16 @@ from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.selectors import NAME, Matcher, format_label, format_matchers
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.tools.query_shape import MetricSelector
-from controller.tools.resolver.model import Overrides, UnresolvedError, WorkloadFacts, escape, list_values
-from controller.tools.resolver.ownership import NAMESPACE_LABEL, build_name_pattern
+from controller.tools.resolver.model import (
+    DoubtKind,
+    Overrides,
+    UnresolvedError,
+    WorkloadFacts,
+    escape,
+    list_values,
+    match_any,
+)
+from controller.tools.resolver.ownership import NAMESPACE_LABEL, build_mention_pattern, build_name_pattern
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.resolver.trial import TrialRunner
 
@@ -23,6 +31,7 @@ _NEIGHBOR_ROWS_MAX: Final = 10
 _LABELS_MAX: Final = 100
 _CONCURRENCY: Final = 4
 _PODS_MAX: Final = 3
+_MENTIONS_MAX: Final = 50
 _VALUES_MAX: Final = 3
 _ACTIVITY_NAMES_MAX: Final = 600
 _LIKELY_LABEL: Final = re.compile(
@@ -88,7 +97,7 @@ async def rank_series(resolver: Resolver, workload: WorkloadFacts, text: str = "
     """
     labels = await _list_searched_labels(resolver)
     in_namespace = Matcher(resolver.settings.query_policy.namespace_label, "=", workload.namespace)
-    mentions = await _search_labels(resolver, labels, _build_mention_pattern(workload))
+    mentions = await _search_mentions(resolver, labels, workload)
     own = {name: matcher for matcher, names in reversed(mentions.items()) for name in names}
     neighbors = set(await resolver.list_names(in_namespace, label=NAME))
 
@@ -138,12 +147,22 @@ def _is_queue(name: str) -> bool:
     return bool(re.search(_QUEUE_WORDS, name))
 
 
-def _build_mention_pattern(workload: WorkloadFacts) -> str:
-    """Return a regular expression for label values that name the workload, a pod, or a pod's address."""
+async def _search_mentions(
+    resolver: Resolver, labels: Sequence[str], workload: WorkloadFacts
+) -> dict[Matcher, list[str]]:
+    """Return the series names for each label that has a value that names the workload, a pod, or a pod's address."""
     pods = [pod.name for pod in workload.pods[:_PODS_MAX]]
     patterns = [rf"(.*\.)?{escape(pod)}(\..*)?" for pod in pods]
     patterns += (f"{escape(address)}(:[0-9]+)?" for address, pod in workload.addresses.items() if pod in pods)
-    return "|".join((*patterns, build_name_pattern(workload)))
+    mention = re.compile("|".join((*patterns, build_name_pattern(workload))))
+
+    found = {}
+    for wide in await _search_labels(resolver, labels, build_mention_pattern(workload)):
+        values = await resolver.list_names(wide, label=wide.label)
+        if mentions := list(filter(mention.fullmatch, values)):
+            matcher = match_any(wide.label, mentions[:_MENTIONS_MAX])
+            found[matcher] = await resolver.list_names(matcher, label=NAME)
+    return found
 
 
 async def _list_searched_labels(resolver: Resolver) -> list[str]:
@@ -210,22 +229,33 @@ async def _find_changing(resolver: Resolver, scope: Matcher, names: Iterable[str
 
 
 async def describe_candidates(
-    resolver: Resolver, runner: TrialRunner, workload: WorkloadFacts, selectors: Sequence[MetricSelector]
+    resolver: Resolver,
+    runner: TrialRunner,
+    workload: WorkloadFacts,
+    selectors: Sequence[MetricSelector],
+    *,
+    is_search: bool,
 ) -> list[Candidate]:
-    """Resolve and run each selector. An unusable series affects only its own row."""
+    """Resolve and run each selector. An unusable series affects only its own row.
+
+    Series that only the pods of other workloads export are left out, unless the user searched for them.
+    """
     limit = asyncio.Semaphore(_CONCURRENCY)
 
-    async def describe(selector: MetricSelector) -> Candidate:
+    async def describe(selector: MetricSelector) -> Candidate | None:
         try:
             async with limit:
                 return await _describe(resolver, runner, workload, selector)
         except UnresolvedError as error:
+            if not is_search and any(doubt.kind is DoubtKind.OTHER_WORKLOAD for doubt in error.doubts):
+                return None
             choices = tuple(choice[1] for choice in error.choices if choice[0] == "--metric")
             return Candidate(str(selector), notes=(str(error),), choices=choices)
         except (PrometheusError, PromqlError) as error:
             return Candidate(str(selector), notes=(str(error),))
 
-    return await asyncio.gather(*map(describe, selectors))
+    candidates = await asyncio.gather(*map(describe, selectors))
+    return list(filter(None, candidates))
 
 
 async def _describe(
@@ -238,7 +268,7 @@ async def _describe(
         notes = ("it may be a total or a value per pod; a total is assumed here", *notes)
     return Candidate(
         str(selector),
-        "Pods" if metric.is_per_pod else "External",
+        metric.kind,
         metric.query,
         trial.per_pod,
         metric.plans[0].is_counter,

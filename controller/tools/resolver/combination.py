@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from itertools import combinations
 from typing import Final, Literal
 
@@ -10,13 +10,13 @@ from msgspec.structs import replace
 
 from controller.metrics.prometheus.promql.selectors import Matcher, format_matchers
 from controller.tools.resolver.model import (
+    Doubt,
+    DoubtKind,
     Plan,
     Selection,
     Series,
     TargetType,
-    UnresolvedError,
     WorkloadFacts,
-    choose_query,
     get_shared_labels,
     group_by,
     list_labels,
@@ -32,7 +32,6 @@ from controller.tools.resolver.ownership import (
     get_host,
     get_scraped_namespace,
 )
-from controller.tools.resolver.rendering import PlanRenderer, match_pods
 from controller.tools.resolver.samples import (
     SeriesType,
     compare,
@@ -66,6 +65,7 @@ _PART_LABEL: Final = re.compile(
 )
 """Labels that divide one thing into parts. Any other label may tell different things apart, such as two queues."""
 
+QUEUE_PART_LABEL: Final = re.compile(r"(partition|shard|topic|queue)(_id|_name)?")
 _STATE_LABEL: Final = re.compile(r"(^|_)(state|status|type|mode|phase|kind|area|stat)$")
 _RECEIVER: Final = (Matcher("reporter", "=", "destination"), Matcher("direction", "=", "inbound"))
 """Istio and Linkerd report each request on both sides."""
@@ -84,25 +84,14 @@ _GROUPS_MAX: Final = 50
 _Verdict = Literal["copy", "part", "idle", "unknown", "conflict"]
 
 
-class SeveralPlansError(UnresolvedError):
-    """The data allows each of the `plans`, which still lack their scrape targets."""
-
-    def __init__(self, message: str, plans: Iterable[Plan]) -> None:
-        super().__init__(message)
-        self.plans = tuple(plans)
-
-
 def combine(selection: Selection, kind: SeriesType, workload: WorkloadFacts, ups: Sequence[Series]) -> Plan:
     """Narrow a selection until its series can be added up, and return the plan without its scrape targets.
 
     Args:
-        selection: The result of `select_series`.
+        selection: The result of `select_series`. It gets a doubt wherever the data allows several readings.
         kind: The type of its series.
         workload: The workload.
         ups: The `up` series of the selected jobs, for the scrape interval of a new series.
-
-    Raises:
-        UnresolvedError: The data allows several readings that give different values.
     """
     is_counter = bool(kind.is_counter)
     _keep_one_cluster(selection, workload)
@@ -113,19 +102,21 @@ def combine(selection: Selection, kind: SeriesType, workload: WorkloadFacts, ups
     is_certain = kind.is_certain and kind.is_counter is not None
     is_average = not is_counter and (is_named_average(selection) or "quantile" in list_labels(selection.series))
     plan = Plan(selection, is_counter, interval_s, is_certain, is_average)
-    if not selection.is_written:
-        _check_dimensions(selection, is_counter=is_counter)
-        _check_owner(plan, workload)
-        _pin_identity(selection)
-        if not interval_s:
-            raise UnresolvedError(f"{selection.given.name} has only one sample so far; try again after the next scrape")
-        _drop_probes(plan, workload)
+    name = selection.given.name
+    _check_dimensions(selection, is_counter=is_counter)
+    _check_owner(plan, workload)
+    _pin_identity(selection)
+    if not interval_s:
+        problem = f"{name} has only one sample so far; try again after the next scrape"
+        selection.doubts.append(Doubt(DoubtKind.SERIES, problem))
+    _drop_probes(plan, workload)
 
     _check_repeated_events(plan)
     plan = replace(plan, copy_labels=_find_copy_labels(plan))
-    if not selection.is_written:
-        plan = replace(plan, replica_labels=_find_replica_labels(plan))
-    _check_shared_gauge(plan, workload)
+    plan = replace(plan, is_queue=_is_queue(plan))
+    _check_shared_gauge(plan)
+    if kind.is_counter is None:
+        selection.doubts.append(Doubt(DoubtKind.TYPE, f"{name} may be a counter or a gauge: {kind.reason}"))
     _describe(plan, kind)
     return plan
 
@@ -156,11 +147,32 @@ def list_parts(plan: Plan) -> list[str]:
     return sorted({label for group in groups for label in list_varying(group)} - set(plan.copy_labels))
 
 
-def has_parts_across_targets(plan: Plan) -> bool:
-    """Return whether several scrape targets report the same thing, and their series were not found to be copies."""
-    groups = group_by(plan.selection.series, plan.selection.dimensions)
-    has_several_targets = any(len(list_values(group, "instance")) > 1 for group in groups)
-    return has_several_targets and "instance" not in plan.copy_labels
+def list_queue_parts(plan: Plan) -> list[str]:
+    """Return the labels that are known to tell a queue's parts apart. Any other label may change in a failover."""
+    selection = plan.selection
+    operators = {item.label: item.operator for item in selection.selector.matchers}
+    open_labels = [label for label in selection.dimensions if operators.get(label) != "="]
+
+    def may_get_parts(label: str) -> bool:
+        is_listed = label in operators and not VOLATILE_LABEL.search(label)
+        divides_events = plan.is_counter and _PART_LABEL.search(label)
+        return bool(is_listed or divides_events or QUEUE_PART_LABEL.fullmatch(label))
+
+    parts = list(filter(may_get_parts, open_labels))
+    open_labels.sort(key=lambda label: bool(VOLATILE_LABEL.search(label)))
+    for label in (*open_labels, "instance", *list_parts(plan)):
+        separates_more = len(group_by(selection.series, [*parts, label])) > len(group_by(selection.series, parts))
+        if separates_more and label not in plan.copy_labels:
+            parts.append(label)
+    return parts
+
+
+def is_sampled_load(plan: Plan) -> bool:
+    """Return whether each scrape sees the load of one moment, such as the requests in flight, and needs averaging."""
+    selection = plan.selection
+    if plan.is_counter or plan.is_queue or selection.is_recorded:
+        return False
+    return bool(selection.owner_label) or _reports_traffic(selection)
 
 
 def _names_queue(selection: Selection) -> bool:
@@ -176,8 +188,8 @@ def _keep_one_cluster(selection: Selection, workload: WorkloadFacts) -> None:
         values = list_values((item for item in selection.series if get_host(item) in workload.addresses), label)
         if len(values) == 1:
             selection.keep(Matcher(label, "=", values[0]))
-        elif not selection.is_written:
-            raise selection.ask_for(label, f"the series come from several values of {label}")
+        else:
+            selection.doubt_label(label, f"the series come from several values of {label}")
         selection.doubled.append(f"series of another {label}")
 
 
@@ -215,20 +227,20 @@ def _is_total_of_parts(series: Sequence[Series], label: str, value: str, *, is_c
 
 
 def _check_dimensions(selection: Selection, *, is_counter: bool) -> None:
-    """Ask for a matcher if a label separates series that are not parts of one load."""
+    """Add a doubt if a label separates series that are not parts of one load."""
     for label in list_varying(selection.series):
         if selection.given.mentions(label) or label == selection.name_label:
             continue
         if label in ("le", "quantile"):
             count = re.sub("(_bucket)?$", "_count", selection.given.name, count=1)
-            raise selection.ask_for(label, f"the series of a distribution do not add up ({count} counts its events)")
+            selection.doubt_label(label, f"the series of a distribution do not add up ({count} counts its events)")
 
         problem = f"the label {label} has several values, which may measure different things"
         if label in selection.dimensions and _holds_states(selection, label, is_counter=is_counter):
-            raise selection.ask_for(label, problem, may_add_up=True)
+            selection.doubt_label(label, problem, may_add_up=True)
         tells_things_apart = label in selection.dimensions or NAMESPACE_LABEL.search(label)
         if tells_things_apart and not _holds_parts(selection, label, is_counter=is_counter):
-            raise selection.ask_for(label, problem, may_add_up=True)
+            selection.doubt_label(label, problem, may_add_up=True)
 
 
 def _holds_states(selection: Selection, label: str, *, is_counter: bool) -> bool:
@@ -248,7 +260,7 @@ def _holds_parts(selection: Selection, label: str, *, is_counter: bool) -> bool:
 
 
 def _check_owner(plan: Plan, workload: WorkloadFacts) -> None:
-    """Ask for a matcher if nothing links the series to the workload, and they look like another workload's own."""
+    """Add a doubt if nothing links the series to the workload, and they look like another workload's own."""
     selection = plan.selection
     series = selection.series
     if selection.owner_label or selection.name_label or selection.given.matchers:
@@ -260,7 +272,8 @@ def _check_owner(plan: Plan, workload: WorkloadFacts) -> None:
     if plan.is_counter or ((is_reported_by_each_pod or is_elsewhere) and not is_queue):
         label = subjects[0] if subjects else "job"
         problem = "no label names the workload or its pods, so these may be another workload's series"
-        raise selection.ask_for(label, problem)
+        is_from_pods = not is_queue and any("pod" in name for name in selection.target_labels)
+        selection.doubt_label(label, problem, kind=DoubtKind.OTHER_WORKLOAD if is_from_pods else DoubtKind.SERIES)
 
 
 def _pin_identity(selection: Selection) -> None:
@@ -277,7 +290,7 @@ def _pin_identity(selection: Selection) -> None:
         if (is_place or is_subject or is_tenant) and not can_change and not selection.selector.mentions(label):
             selection.keep(Matcher(label, "=", value))
     if not selection.name_label:
-        selection.evidence.append("no label names the workload or its pods, so it is an External metric")
+        selection.evidence.append("no label names the workload or its pods, so the series give one value")
 
 
 def _drop_probes(plan: Plan, workload: WorkloadFacts) -> None:
@@ -299,8 +312,7 @@ def _drop_probes(plan: Plan, workload: WorkloadFacts) -> None:
         ]
         if paths and not selection.given.mentions(label):
             matcher = match_any(label, paths)
-            # The series stay selected, because an idle pod has no others to show how it is scraped.
-            selection.matchers.append(matcher._replace(operator="!=" if matcher.operator == "=" else "!~"))
+            selection.probe_matchers.append(matcher._replace(operator="!=" if matcher.operator == "=" else "!~"))
             excluded += paths
 
     if excluded:
@@ -317,7 +329,7 @@ def _is_probe_only(path: str, workload: WorkloadFacts) -> bool:
 
 
 def _check_repeated_events(plan: Plan) -> None:
-    """Ask for a matcher if the counters of one process count the same events, as each handler of a chain does."""
+    """Add a doubt if the counters of one process count the same events, as each handler of a chain does."""
     selection = plan.selection
     if not plan.is_counter:
         return
@@ -336,10 +348,8 @@ def _check_repeated_events(plan: Plan) -> None:
             if _is_monitoring(same[0]):
                 continue
             problem = f"series that differ in {label} are equal at every scrape, so they seem to count the same events"
-            if selection.is_written:
-                selection.repeated_labels.append(label)
-                break
-            raise replace(selection, series=same).ask_for(label, problem)
+            selection.doubt_label(label, problem, same, kind=DoubtKind.REPEATED_EVENTS)
+            break
 
 
 def _is_monitoring(series: Series) -> bool:
@@ -372,7 +382,8 @@ def _find_copy_labels(plan: Plan) -> tuple[str, ...]:
     elif not are_parts:
         doubtful |= across
     if doubtful:
-        _ask_about_copies(plan, copy_labels, doubtful)
+        problem = f"series that differ only in {', '.join(sorted(doubtful))} may be copies or may add up"
+        selection.doubts.append(Doubt(DoubtKind.COPIES, problem, labels=tuple(sorted(doubtful))))
     return tuple(sorted(copy_labels))
 
 
@@ -381,15 +392,6 @@ def _group_by_endpoint(series: Sequence[Series]) -> list[list[Series]]:
         return group_by(series, ["instance"])
     # Without an instance, only a second Prometheus is known to scrape the same endpoint.
     return group_by(series, [label for label in list_labels(series) if not REPLICA_LABEL.search(label)])
-
-
-def _ask_about_copies(plan: Plan, copy_labels: set[str], doubtful: set[str]) -> None:
-    problem = f"series that differ only in {', '.join(sorted(doubtful))} may be copies or may add up"
-    if plan.selection.is_written:
-        plan.selection.copy_doubt = problem
-        return
-    readings = (replace(plan, copy_labels=tuple(sorted(labels))) for labels in (copy_labels | doubtful, copy_labels))
-    raise SeveralPlansError(f"{problem}; choose the first query for copies, or the second", readings)
 
 
 def _judge_endpoints(one: Series, other: Series, plan: Plan) -> _Verdict:
@@ -416,28 +418,27 @@ def _reports_traffic(selection: Selection) -> bool:
     return bool(_TRAFFIC_NAME.search(selection.given.name)) and not _names_queue(selection)
 
 
-def _find_replica_labels(plan: Plan) -> tuple[str, ...]:
-    """Return the labels that change with an exporter's pod, if a second pod would report the same value again."""
+def _is_queue(plan: Plan) -> bool:
+    """Return whether the series describe something outside their exporter, which a second pod would report again."""
     selection = plan.selection
     if selection.owner_label or plan.is_average or _reports_traffic(selection):
-        return ()
-    if plan.is_counter and not _names_queue(selection):
-        return ()
-    if has_parts_across_targets(plan):
-        return ()
-    labels = [label for label in list_labels(selection.series) if label in selection.target_labels]
-    replica_labels = tuple(filter(VOLATILE_LABEL.search, labels))
+        return False
+    if not plan.is_counter:
+        return True
+    if not _names_queue(selection):
+        return False
 
     # A producer counts its own messages, whereas a broker's exporter repeats the broker's count.
-    if plan.is_counter and replica_labels and "instance" not in plan.copy_labels:
+    groups = group_by(selection.series, selection.dimensions)
+    has_several_targets = any(len(list_values(group, "instance")) > 1 for group in groups)
+    if not has_several_targets and selection.series[0].get("instance"):
         problem = f"a second pod with {selection.given.name} may repeat its count or may have its own share"
-        readings = (replace(plan, replica_labels=replica_labels), plan)
-        raise SeveralPlansError(f"{problem}; choose the first query for a broker's exporter, or the second", readings)
-    return replica_labels
+        selection.doubts.append(Doubt(DoubtKind.FUTURE_COPIES, problem))
+    return "instance" in plan.copy_labels
 
 
-def _check_shared_gauge(plan: Plan, workload: WorkloadFacts) -> None:
-    """Ask whether each pod reports its own queue, or all pods report the length of one shared queue."""
+def _check_shared_gauge(plan: Plan) -> None:
+    """Add a doubt if all pods may report the length of one shared queue."""
     selection = plan.selection
     owner = selection.owner_label
     if plan.is_counter or not owner:
@@ -454,50 +455,32 @@ def _check_shared_gauge(plan: Plan, workload: WorkloadFacts) -> None:
     if has_own_parts or "different" in likenesses or not (is_work_in_step or _names_queue(selection)):
         return
 
-    selection.may_be_shared = True
     problem = "the pods may all report one shared queue, whose length does not fall as pods are added"
     has_queue_label = any(map(QUEUE_NAME.search, selection.dimensions))
-    if selection.is_written or not (pairs or has_queue_label):
-        selection.sharing_doubt = problem
-        return
-    pinned = [match_pods(workload, selection.pod_label)] if selection.pod_label else []
-    renderer = PlanRenderer(plan, pinned=pinned)
-    shared = choose_query(renderer.render_total("max"), "AverageValue")
-    separate = choose_query(renderer.render(), "AverageValue")
-    raise UnresolvedError(f"{problem}; choose the first query for a shared queue, or the second", [shared, separate])
+    selection.doubts.append(Doubt(DoubtKind.SHARED_QUEUE, problem, is_slight=not (pairs or has_queue_label)))
 
 
 def _describe(plan: Plan, kind: SeriesType) -> None:
     selection = plan.selection
     evidence = selection.evidence
     name = selection.given.name
-    if kind.is_counter is None:
-        selection.type_doubt = kind.reason
-    if selection.is_written:
-        return
-    if kind.is_counter is None:
-        readings = (replace(plan, is_counter=is_counter) for is_counter in (True, False))
-        raise SeveralPlansError(f"{name} may be a counter or a gauge: {kind.reason}; choose a query", readings)
-
     type_name = "counter" if plan.is_counter else "gauge"
     evidence.append(f"{name} is a {type_name} ({kind.reason}), with a sample every {plan.interval_s}s")
     if parts := list_parts(plan):
         evidence.append(f"series that differ in {', '.join(parts)} are {'averaged' if plan.is_average else 'added up'}")
     if plan.copy_labels:
         evidence.append(f"series that differ only in {', '.join(plan.copy_labels)} are copies, and count once")
-    elif plan.replica_labels:
+    elif plan.is_queue and "instance" not in list_queue_parts(plan):
         evidence.append(
             "assumed: a second pod of the exporter would repeat this value, so only the larger counts; "
             "if each pod would have its own share, use --query with sum()"
         )
-    if selection.owner_label and not plan.is_counter:
-        evidence.append("the pods are sampled at different moments, so a rollout can be off by one replica")
+    if is_sampled_load(plan):
+        evidence.append("it is averaged over four samples, so that one high sample adds no pods")
     evidence += (f"left out: {reason}" for reason in selection.doubled)
 
     if not kind.is_certain:
         selection.warnings.append(f"{name} is assumed to be a gauge; if it is a counter, use --query with rate()")
-    if selection.sharing_doubt:
-        selection.warnings.append(selection.sharing_doubt)
     if name.endswith("requests_waiting"):
         selection.warnings.append(
             "waiting requests are 0 until a server is saturated; use --query to add the running ones"

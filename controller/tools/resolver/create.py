@@ -7,10 +7,9 @@ import msgspec
 from msgspec.structs import replace
 
 from controller.api import quantity
-from controller.api.annotations import get_queries
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.spec import get_effective_target, has_value_target
+from controller.api.spec import get_effective_target, get_source_name, has_value_target
 from controller.kube.errors import ClientError, Conflict
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.list_watch import Collection, list_objects
@@ -24,11 +23,11 @@ from controller.tools.errors import CommandError, UsageError
 from controller.tools.formatting import format_amount, format_replicas
 from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver import manifests
-from controller.tools.resolver.definition import DerivedMetric, render_single_value
+from controller.tools.resolver.definition import DerivedMetric, get_window_min_s
 from controller.tools.resolver.emptiness import explain_empty
 from controller.tools.resolver.manifests import Manifest, NamedMetric
 from controller.tools.resolver.model import Overrides, UnresolvedError, WorkloadFacts, choose_query
-from controller.tools.resolver.rendering import COMPLETE_SCRAPES
+from controller.tools.resolver.rendering import COMPLETE_SCRAPES, PlanRenderer
 from controller.tools.resolver.resolver import NoSeriesError, Resolver
 from controller.tools.resolver.trial import NoValueError, TrialResult, TrialRunner
 from controller.tools.resolver.written import define_query, force_query
@@ -77,7 +76,10 @@ class Draft(msgspec.Struct, frozen=True):
         if self.trial is None:
             return None
         spec = self.manifest["spec"]
-        return int(min(max(self.trial.proposed, spec.get("minReplicas", 1)), spec["maxReplicas"]))
+        proposed = self.trial.proposed
+        if self.metric.multiplies_replicas and proposed > self.trial.replicas:
+            proposed = spec["maxReplicas"]
+        return int(min(max(proposed, spec.get("minReplicas", 1)), spec["maxReplicas"]))
 
 
 class Creator:
@@ -99,7 +101,6 @@ class Creator:
         self._workload = workload
         self._request = request
         self.existing = _find_existing(workload, hpas, request)
-        self._other_hpas = [hpa for hpa in hpas if hpa is not self.existing]
         self._replaced: list[int] = []
         if self.existing is not None and request.replaced:
             self._replaced = manifests.find_replaced(self.existing, request.replaced)
@@ -124,23 +125,24 @@ class Creator:
 
     async def derive(self, resolver: Resolver) -> Draft:
         """Derive or check the metric, and run it. Raise UnresolvedError if it would not scale correctly."""
-        request = self._request
-        if self.is_for_keda:  # Without a guard, a zero would be unsafe.
-            request = replace(request, overrides=replace(request.overrides, is_absent_zero=False))
-        metric = self._name(await define_metric(resolver, self._workload, request))
+        overrides = replace(self._request.overrides, may_reach_zero=self._get_replicas_min() == 0)
+        if self.is_for_keda:  # Without a hold, a zero would be unsafe.
+            overrides = replace(overrides, is_absent_zero=False)
+        metric = await define_metric(resolver, self._workload, replace(self._request, overrides=overrides))
         if self.is_for_keda:
-            metric = _convert_for_keda(metric, self._workload, request)
+            metric = _convert_for_keda(metric, self._request)
         runner = TrialRunner(resolver, self._cluster.client, self._workload)
         target = self._get_target()
         trial = await run_checked(runner, metric, target, self._list_other_metrics())
         warnings = (*metric.warnings, *self._warn_of_new_type(metric), *_list_trial_warnings(metric, trial, target))
-        return Draft(await self._build_manifest(metric), metric, target, trial, warnings)
+        manifest = await self._build_manifest(metric)
+        return Draft(manifest, metric, target, trial, (*warnings, *_warn_of_short_window(manifest, metric)))
 
     async def force(self, settings: SourceSettings) -> Draft:
         """Use the query as written, without Prometheus. Raise UsageError if the controller would reject it."""
         target_type = self._request.overrides.target_type or "AverageValue"
         try:
-            metric = self._name(force_query(self._workload, self._request.query, target_type, settings))
+            metric = force_query(self._workload, self._request.query, target_type, settings)
         except PromqlError as error:
             raise UsageError(f"--query: {error}") from error
         warnings = (*metric.warnings, *self._warn_of_new_type(metric))
@@ -201,22 +203,10 @@ class Creator:
         entries = msgspec.json.decode(self.existing.spec_text)["metrics"]
         return [entry for entry in entries if entry["type"] in ("Resource", "ContainerResource")]
 
-    def _name(self, metric: DerivedMetric) -> DerivedMetric:
-        sources = self._cluster.sources
-        configured = sources.queries.get(self._workload.namespace, {}) if sources else {}
-        hpas = self._other_hpas
-        reserved: list[str] = []
-        if self.existing is not None and self._replaced:
-            kept = (item for index, item in enumerate(self.existing.spec.metrics) if index not in self._replaced)
-            reserved = [item.metric.name for item in kept if isinstance(item, NamedMetric)]
-            replaced = self._request.replaced
-            is_annotated = replaced in get_queries(self.existing.metadata).by_metric
-            if is_annotated and replaced.isidentifier() and replaced.islower() and not metric.value_reason:
-                metric = replace(metric, name=replaced)
-            # A chart value of the old name would take effect at once, with the HPA's old target.
-            if metric.value_reason and replaced not in configured:
-                reserved.append(replaced)
-        return manifests.choose_name(metric, self._get_name(), hpas, configured, reserved)
+    def _get_replicas_min(self) -> int | None:
+        if self.existing is None or not self._replaced:
+            return self._request.limits[0]
+        return self.existing.spec.replicas_min
 
     def _get_name(self) -> str:
         if self.existing is not None:
@@ -224,6 +214,12 @@ class Creator:
         return self._request.name or self._workload.target.name
 
     async def _build_manifest(self, metric: DerivedMetric) -> Manifest:
+        manifest = await self._place_metric(metric)
+        if metric.hold:
+            manifests.extend_default_window(manifest, get_window_min_s(metric.plans))
+        return manifest
+
+    async def _place_metric(self, metric: DerivedMetric) -> Manifest:
         request = self._request
         metrics = metric.build_metrics(self._get_target())
         annotated = {} if metric.value_reason else metric.queries
@@ -233,8 +229,10 @@ class Creator:
             metrics += map(dict, request.others)
             return manifests.build_manifest(self._get_name(), self._workload, request.limits, metrics, annotated)
 
-        has_other_metrics = len(self.existing.spec.metrics) > len(self._replaced)
-        if self.existing.spec.replicas_min == 0 and _needs_pods(metric) and not has_other_metrics:
+        kept = [item for index, item in enumerate(self.existing.spec.metrics) if index not in self._replaced]
+        if metric.name in map(get_source_name, kept):
+            raise CommandError(f"HPA {self.existing.key} already has this query, as the metric {metric.name}")
+        if self.existing.spec.replicas_min == 0 and _needs_pods(metric) and not kept:
             raise UnresolvedError(f"{_NEEDS_PODS}; raise the HPA's minReplicas first")
 
         path = ("apis", "autoscaling", "v2", "namespaces", self._workload.namespace, "horizontalpodautoscalers")
@@ -267,6 +265,16 @@ def _find_existing(
             f"or add `--name {current[0].name} --dry-run -o yaml` and apply the output"
         )
     return current[0] if current else None
+
+
+def _warn_of_short_window(manifest: Manifest, metric: DerivedMetric) -> Iterator[str]:
+    window_s = manifests.get_window_s(manifest)
+    needed_s = get_window_min_s(metric.plans)
+    if metric.hold and window_s is not None and window_s < needed_s:
+        yield (
+            f"a gap in monitoring can cause a scale-down, because the HPA's scale-down stabilization window is only "
+            f"{window_s}s; raise it to {needed_s}s, which is four scrape intervals"
+        )
 
 
 def _needs_pods(metric: DerivedMetric) -> bool:
@@ -305,19 +313,19 @@ def _parse_selector(text: str) -> MetricSelector:
     return MetricSelector(names[0], tuple(item for item in matchers if item.label != NAME))
 
 
-def _convert_for_keda(metric: DerivedMetric, workload: WorkloadFacts, request: CreateRequest) -> DerivedMetric:
-    """Return a metric as a trigger needs it: a single value, with all its matchers, and without a guard."""
+def _convert_for_keda(metric: DerivedMetric, request: CreateRequest) -> DerivedMetric:
+    """Return a metric as a trigger needs it: a single value, with all its matchers, and without a hold."""
     if request.query and metric.is_per_pod:
         raise UnresolvedError("the query returns a value for each pod, but KEDA needs one; wrap it in sum()")
-    query = request.query or render_single_value(metric.plans[0], workload)
+    query = request.query or PlanRenderer(metric.plans[0], pins_origin=True).render_single_value()
     is_average = metric.is_per_pod and metric.plans[0].is_average
-    warning = "a trigger has no guard, and KEDA reads an empty result as 0 unless ignoreNullValues is false"
+    warning = "a trigger has no hold, and KEDA reads an empty result as 0 unless ignoreNullValues is false"
     return replace(
         metric,
         query=query,
         is_per_pod=False,
         target_type="Value" if is_average else metric.target_type,
-        guard="",
+        hold="",
         value_reason="KEDA sends the query as it is",
         warnings=(*metric.warnings, warning),
     )
@@ -330,7 +338,7 @@ async def run_checked(
     try:
         trial = await runner.run(metric, target, others)
     except NoValueError as error:
-        raise _explain_no_value(metric) from error
+        raise _explain_young_or_silent(metric) or error from error
     if min(trial.values.values()) < 0:
         problem = "the query returns a negative value, which Kubernetes reads as a huge load"
         raise UnresolvedError(problem, [choose_query(f"clamp_min({metric.query}, 0)")])
@@ -348,24 +356,25 @@ async def run_checked(
     )
 
 
-def _explain_no_value(metric: DerivedMetric) -> UnresolvedError:
-    problem = f"the query has no value now: {choose_query(metric.query)[1]}"
+def _explain_young_or_silent(metric: DerivedMetric) -> UnresolvedError | None:
     for plan in metric.plans:
         selection = plan.selection
         name = selection.given.name
         if plan.is_counter and max(len(item.samples) for item in selection.series) <= COMPLETE_SCRAPES:
             return UnresolvedError(f"{name} is too new for a rate; try again in {COMPLETE_SCRAPES * plan.interval_s}s")
-        if not plan.is_counter and not plan.is_absent_zero and not selection.is_written:
+        if not plan.is_counter and not plan.is_absent_zero and selection.age_s > plan.interval_s:
             last = format_amount(round(max(item.value for item in selection.series) * 1000))
             problem = f"{name} is absent now, and its last value was {last}; try again when it is back"
             if selection.owner_label:
                 problem += "; a silent pod may be saturated, so read that as 0 only if you know that it means idle"
-            return UnresolvedError(problem, [("--absent-as-zero=true",)] if plan.targets else [])
-    return UnresolvedError(problem)
+            return UnresolvedError(problem, [("--absent-as-zero=true",)] if metric.can_add_zero else [])
+    return None
 
 
 def _list_trial_warnings(metric: DerivedMetric, trial: TrialResult, target: str) -> Iterator[str]:
     target_value = quantity.milli(target) / 1000
+    if metric.multiplies_replicas:
+        yield "the metric is a total, so its Value target multiplies the replicas in every sync; use AverageValue"
     is_average = metric.target_type == "Value" or any(plan.is_average for plan in metric.plans)
     if is_average and 0 < max(trial.values.values()) <= 1 < target_value:
         yield f"if this metric is a fraction, it can never reach the target {target}"
@@ -377,24 +386,21 @@ def _list_trial_warnings(metric: DerivedMetric, trial: TrialResult, target: str)
             yield f"{plan.selection.given.name} is absent now, so the value 0 comes only from the fallback"
     if trial.pods_missing:
         yield _explain_missing_pods(metric, trial.pods_missing)
-    if trial.is_guard_closed:
-        yield f"the guard has no value yet, because {_explain_closed_guard(metric)}"
+    if trial.is_held:
+        yield f"the hold blocks a scale-down for now, because {_explain_hold(metric)}"
     yield from (f"no scale-down while: {text}" for text in trial.errors)
 
 
 def _explain_missing_pods(metric: DerivedMetric, count: int) -> str:
     problem = f"the metric has no value for {count} of the pods, which can block a scale-down"
-    can_read_zero = any(
-        plan.targets is not None and not plan.is_absent_zero and not plan.selection.is_written for plan in metric.plans
-    )
-    if not can_read_zero:
+    if not metric.can_add_zero:
         return problem
     return f"{problem}; pass --absent-as-zero=true only if you know that a pod without this series is idle"
 
 
-def _explain_closed_guard(metric: DerivedMetric) -> str:
+def _explain_hold(metric: DerivedMetric) -> str:
     for plan in metric.plans:
         for up in plan.targets.up if plan.targets else ():
             if not up.value:
                 return f"the target {up.get('pod') or up.get('instance')} is down; the value may be too low"
-    return f"its data has not been complete for {metric.guard_delay_s}s; the value may be too low"
+    return "its data is new or has gaps; the value may be too low"

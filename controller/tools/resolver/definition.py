@@ -1,99 +1,139 @@
-"""Turn a plan into an HPA's metric with its guard, and decide between the annotation and the chart value."""
+"""Turn a plan into an HPA's metric with its hold, and decide between the annotation and the chart value."""
 
+import hashlib
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
 
-from controller.metrics.options import Family, SourceSettings
+from controller.api.spec import Reference
+from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.promql.selectors import Matcher, format_matchers
-from controller.tools.guards import build_guard_metric, build_guard_name
+from controller.tools.holds import GUARD_SUFFIX, HOLD_SUFFIX
 from controller.tools.query_shape import QueryShape
-from controller.tools.resolver.combination import infer_target_type
+from controller.tools.resolver.combination import infer_target_type, list_queue_parts
 from controller.tools.resolver.model import (
+    Choice,
+    Doubt,
+    DoubtKind,
     Overrides,
     Plan,
     Series,
     TargetType,
     UnresolvedError,
     WorkloadFacts,
-    get_shared_labels,
-    list_values,
-    match_any,
+    choose_query,
 )
-from controller.tools.resolver.ownership import INFO, NAMESPACE_LABEL, get_scraped_namespace_label
-from controller.tools.resolver.rendering import PlanRenderer, count_guard_scrapes, list_offsets_s, match_pods
+from controller.tools.resolver.ownership import NAMESPACE_LABEL
+from controller.tools.resolver.rendering import PlanRenderer
+from controller.tools.resolver.samples import SCRAPES_PER_WINDOW
+from controller.tools.resolver.scraping import decide_zero
 
 _NAME_MAX: Final = 200
+_DIGEST_LENGTH: Final = 8
 
 
 class DerivedMetric(msgspec.Struct, frozen=True):
     """A metric that an HPA can use.
 
     Attributes:
+        stem: The readable part of the name.
+        workload: The object that a single value describes.
         target_type: The target type, or None if only the user can tell a total from a value per pod.
-        guard: The query of the metric's guard, or "".
-        guard_delay_s: The time for which the scrape targets must be complete before the guard has a value.
+        hold: The query of the metric's hold, or "".
+        is_hold_guard: Whether the hold is a guard, which fails instead of asking for the current count.
+        is_total: Whether the data shows that the single value is a total, whatever the target type.
+        can_add_zero: Whether `--absent-as-zero=true` would give absent series a value.
         value_reason: Why the queries need the chart value `prometheus.queries`, or "" if an annotation is enough.
         plans: The plan of each series that the query reads.
     """
 
-    name: str
+    stem: str
     query: str
+    workload: Reference
     is_per_pod: bool
     target_type: TargetType | None = "AverageValue"
-    guard: str = ""
-    guard_delay_s: int = 0
+    hold: str = ""
+    is_hold_guard: bool = False
+    is_total: bool = False
+    can_add_zero: bool = False
     value_reason: str = ""
     plans: tuple[Plan, ...] = ()
     evidence: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
 
     @property
-    def family(self) -> Family:
-        """The metrics API that serves the metric and its guard."""
-        return "custom" if self.is_per_pod else "external"
+    def name(self) -> str:
+        """The name. A request to a metrics API does not name its HPA, so only equal queries may share a name."""
+        digest = hashlib.sha256(f"{self.query}\0{self.hold}".encode(errors="replace")).hexdigest()
+        return f"{self.stem}_{digest[:_DIGEST_LENGTH]}"
+
+    @property
+    def hold_name(self) -> str:
+        """The name of the hold."""
+        return self.name + (GUARD_SUFFIX if self.is_hold_guard else HOLD_SUFFIX)
+
+    @property
+    def kind(self) -> str:
+        """The metric's type. Both types use the custom metrics API, which leaves the external one to KEDA."""
+        return "Pods" if self.is_per_pod else "Object"
 
     @property
     def queries(self) -> dict[str, str]:
-        """The metric's query and its guard's, by metric name."""
+        """The metric's query and its hold's, by metric name."""
         queries = {self.name: self.query}
-        if self.guard:
-            queries[build_guard_name(self.name)] = self.guard
+        if self.hold:
+            queries[self.hold_name] = self.hold
         return queries
 
+    @property
+    def multiplies_replicas(self) -> bool:
+        """Whether a total has a Value target. More pods do not lower it, so every sync applies the same factor."""
+        return self.is_total and self.target_type == "Value"
+
     def build_metrics(self, target: str) -> list[dict[str, Any]]:
-        """Return the entries of `spec.metrics` for a target value per pod: the metric, and then any guard."""
-        goal = {"type": "AverageValue", "averageValue": target}
-        if self.target_type == "Value":
-            goal = {"type": "Value", "value": target}
-        kind = "Pods" if self.is_per_pod else "External"
-        metrics = [{"type": kind, kind.lower(): {"metric": {"name": self.name}, "target": goal}}]
-        if self.guard:
-            metrics.append(build_guard_metric(self.name))
+        """Return the entries of `spec.metrics` for a target value per pod: the metric, and then any hold."""
+        metrics = [self._build_entry(self.name, self.target_type or "AverageValue", target)]
+        if self.hold:
+            is_average = self.is_per_pod or self.is_hold_guard
+            metrics.append(self._build_entry(self.hold_name, "AverageValue" if is_average else "Value", "1"))
         return metrics
+
+    def _build_entry(self, name: str, target_type: TargetType, amount: str) -> dict[str, Any]:
+        field = "value" if target_type == "Value" else "averageValue"
+        source = {"metric": {"name": name}, "target": {"type": target_type, field: amount}}
+        if not self.is_per_pod:
+            source = {"describedObject": format_reference(self.workload), **source}
+        return {"type": self.kind, self.kind.lower(): source}
 
     def describe_access(self) -> str:
         """Say which namespaces the queries read, according to their own text."""
         selectors = [use.selector for query in self.queries.values() for use in QueryShape(query).uses]
-        # Only a derived query is known to keep nothing but the series that its join selects.
-        if any(plan.selection.is_joined and not plan.selection.is_written for plan in self.plans):
-            selectors = [selector for selector in selectors if selector.name == INFO]
-
         namespaces: set[str] = set()
         for selector in selectors:
-            values = [item.value for item in selector.matchers if _pins_namespace(item)]
-            if not values:
+            pins = [item for item in selector.matchers if item.operator == "=" and NAMESPACE_LABEL.search(item.label)]
+            if not pins:
                 return f"the query is not limited to a namespace: it reads every series of {selector}"
-            namespaces.update(values)
-        noun = "namespace" if len(namespaces) == 1 else "namespaces"
-        return f"the query reads series of the {noun} {', '.join(sorted(namespaces))}"
+            namespaces.update([item.value for item in pins if item.value] or [""])
+
+        named = sorted(filter(None, namespaces))
+        noun = "namespace" if len(named) == 1 else "namespaces"
+        places = [f"of the {noun} {', '.join(named)}"] if named else []
+        if "" in namespaces:
+            places.append("without a namespace")
+        return f"the query reads series {' and '.join(places)}"
 
 
-def _pins_namespace(matcher: Matcher) -> bool:
-    return matcher.operator == "=" and bool(matcher.value) and bool(NAMESPACE_LABEL.search(matcher.label))
+def format_reference(target: Reference) -> dict[str, str]:
+    """Return a reference as it appears in a manifest."""
+    return {"apiVersion": target.api_version, "kind": target.kind, "name": target.name}
+
+
+def get_window_min_s(plans: Iterable[Plan]) -> int:
+    """Return the shortest scale-down stabilization window that bridges the start of a fault, until a hold begins."""
+    return SCRAPES_PER_WINDOW * max((plan.interval_s for plan in plans), default=0)
 
 
 def build_metric_name(series: str, *, is_rate: bool, prefix: str = "") -> str:
@@ -115,30 +155,16 @@ def build_matchers(labels: Mapping[str, str]) -> list[Matcher]:
     return [Matcher(label, "=", value) for label, value in labels.items()]
 
 
-def format_guard(conditions: Iterable[str]) -> str:
-    """Return the query that reads 0 while all the conditions hold, and has no value otherwise."""
-    lines = "\nand ".join(dict.fromkeys(conditions))
-    if "\n" not in lines:
-        return f"0 * ({lines})"
-    return "0 * (" + lines.replace("\n", "\n  ") + ")"
-
-
-def explain_missing_guard(plan: Plan, *, has_partial_guard: bool) -> str:
-    """Return the warning for a total whose series have no `up` series."""
-    cause = f"no `up` series describes {plan.selection.given.name}, as is usual for pushed and recorded series"
-    if has_partial_guard:
-        return f"the guard covers only gaps in the data: {cause}, so a source that stays down can cause a scale-down"
-    return f"no guard is possible: {cause}, so a source that fails can cause a scale-down"
-
-
-def explain_value_need(plans: Iterable[Plan], namespace: str, settings: SourceSettings) -> str:
+def explain_value_need(
+    plans: Iterable[Plan], namespace: str, settings: SourceSettings, *, is_per_pod: bool = False
+) -> str:
     """Return why an annotation cannot hold the queries of these plans, or ""."""
     forced = get_forced_labels(namespace, settings)
     restriction = f"an annotation can read only series with {format_matchers(build_matchers(forced))}"
     for plan in plans:
         if plan.selection.is_joined or not _all_have(plan.selection.series, forced):
             return restriction
-        needs_targets = plan.is_absent_zero or not plan.selection.pod_label
+        needs_targets = plan.is_absent_zero or not is_per_pod
         if needs_targets and plan.targets is not None and not _all_have(plan.targets.up, forced):
             return f"the exporter is scraped in another namespace, and {restriction}"
     if not settings.query_annotations:
@@ -150,77 +176,102 @@ def _all_have(series: Iterable[Series], labels: Mapping[str, str]) -> bool:
     return all(labels.items() <= item.labels.items() for item in series)
 
 
-def list_origin_matchers(plan: Plan) -> list[Matcher]:
-    """Return the matchers that a selector lacks for the job and the namespace in which its series were scraped."""
-    series = plan.selection.series
-    labels = ("job", get_scraped_namespace_label(get_shared_labels(series)))
-    return [
-        match_any(label, list_values(series, label))
-        for label in labels
-        if label and all(item.get(label) for item in series) and not plan.selection.selector.mentions(label)
-    ]
+def build_renderer(
+    plan: Plan, namespace: str, settings: SourceSettings, *, is_configured: bool, range_s: float = 0
+) -> PlanRenderer:
+    """Build the renderer for an annotation, or for the chart value, which the controller does not confine."""
+    implied = dict(settings.query_policy.matchers) if is_configured else get_forced_labels(namespace, settings)
+    return PlanRenderer(plan, build_matchers(implied), pins_origin=is_configured, range_s=range_s)
 
 
 def define(plan: Plan, workload: WorkloadFacts, settings: SourceSettings, overrides: Overrides) -> DerivedMetric:
-    """Render a plan as a metric. Raise UnresolvedError if the target type does not fit it."""
+    """Render a plan as a metric. Raise UnresolvedError if it has a doubt, or if an override does not fit it."""
     selection = plan.selection
+    for doubt in selection.doubts:
+        if not doubt.is_slight:
+            raise _ask(doubt, plan, workload.namespace, settings)
     is_per_pod = bool(selection.pod_label)
     if is_per_pod and overrides.target_type == "Value":
         problem = "the series belong to the pods, and a Pods metric compares their average with the target"
         raise UnresolvedError(problem, [("--target-type", "AverageValue")])
 
-    value_reason = explain_value_need([plan], workload.namespace, settings)
-    if value_reason:
-        implied = build_matchers(dict(settings.query_policy.matchers))
-        renderer = PlanRenderer(plan, implied=implied, pinned=_list_pins(plan, workload))
-    else:
-        renderer = PlanRenderer(plan, implied=build_matchers(get_forced_labels(workload.namespace, settings)))
-
+    plan = decide_zero(plan, overrides.is_absent_zero)
+    value_reason = explain_value_need([plan], workload.namespace, settings, is_per_pod=is_per_pod)
+    renderer = build_renderer(plan, workload.namespace, settings, is_configured=bool(value_reason))
+    inferred = infer_target_type(plan)
     prefix = workload.target.name if value_reason else ""
+    sharing = (doubt.text for doubt in selection.doubts if doubt.kind is DoubtKind.SHARED_QUEUE)
     metric = DerivedMetric(
         build_metric_name(selection.given.name, is_rate=plan.is_counter, prefix=prefix),
         renderer.render(),
+        workload.target,
         is_per_pod,
-        "AverageValue" if is_per_pod else overrides.target_type or infer_target_type(plan),
+        "AverageValue" if is_per_pod else overrides.target_type or inferred,
+        is_total=not is_per_pod and inferred == "AverageValue",
+        can_add_zero=plan.can_show_idle and not plan.is_absent_zero,
         value_reason=value_reason,
         plans=(plan,),
         evidence=tuple(selection.evidence),
-        warnings=tuple(selection.warnings),
+        warnings=(*selection.warnings, *sharing),
     )
-    return metric if is_per_pod else add_guard(metric, [(plan, renderer, 0)])
+    if is_per_pod:
+        return replace(metric, hold=renderer.render_pod_hold())
+    return metric if _is_right_or_absent(plan) else add_total_hold(metric, [(plan, renderer)], overrides)
 
 
-def add_guard(metric: DerivedMetric, sources: Iterable[tuple[Plan, PlanRenderer, float]]) -> DerivedMetric:
-    """Add the guard of a total, or a warning. `sources` has each plan with its renderer and its range in seconds."""
+def _is_right_or_absent(plan: Plan) -> bool:
+    """Return whether a value cannot be incomplete, because it is one sample that nothing replaces."""
+    is_sample = plan.is_queue and not plan.is_counter and not plan.selection.is_recorded
+    has_backend = plan.targets is not None and bool(plan.targets.health)
+    may_read_zero = plan.is_absent_zero or has_backend
+    return is_sample and not may_read_zero and not list_queue_parts(plan)
+
+
+def add_total_hold(
+    metric: DerivedMetric, sources: Sequence[tuple[Plan, PlanRenderer]], overrides: Overrides
+) -> DerivedMetric:
+    """Add the hold of a single value, and a warning for each plan that it does not cover."""
+    is_guard = overrides.may_reach_zero  # At zero replicas, a hold of 1 would ask for one replica.
     conditions = []
     warnings = list(metric.warnings)
-    delay_s = 0
-    for plan, renderer, range_s in sources:
-        condition = renderer.render_guard(range_s) if plan.interval_s else ""
-        if condition:
-            conditions.append(condition)
-            span_s = (count_guard_scrapes(plan, range_s) - 1) * plan.interval_s
-            delay_s = max(delay_s, span_s + max(list_offsets_s(plan)))
-        if plan.targets is None or not condition:
-            warnings.append(explain_missing_guard(plan, has_partial_guard=bool(condition)))
-    guard = format_guard(conditions) if conditions else ""
-    return replace(metric, guard=guard, guard_delay_s=delay_s, warnings=tuple(warnings))
+    for plan, renderer in sources:
+        condition = renderer.render_completeness(ignores_young=not is_guard)
+        conditions.append(condition)
+        if plan.targets is None:
+            effect = "the hold covers only gaps in the data" if condition else "no hold is possible"
+            cause = f"no `up` series describes {plan.selection.given.name}, as is usual for pushed and recorded series"
+            warnings.append(f"{effect}: {cause}, so a source that stays down can cause a scale-down")
+
+    metric = replace(metric, warnings=tuple(warnings))
+    if not any(conditions):
+        return metric
+    complete = " and ".join(filter(None, dict.fromkeys(conditions)))
+    hold = f"0 * ({complete})" if is_guard else f"0 * ({complete}) or vector(1)"
+    return replace(metric, hold=hold, is_hold_guard=is_guard)
 
 
-def render_single_value(plan: Plan, workload: WorkloadFacts) -> str:
-    """Render a plan as a query that needs no further matchers and returns one value, as a KEDA trigger requires."""
-    pinned = _list_pins(plan, workload)
-    if plan.selection.pod_label:
-        pinned.append(match_pods(workload, plan.selection.pod_label))
-    return " ".join(PlanRenderer(plan, pinned=pinned).render_total().split("\n"))
+def _ask(doubt: Doubt, plan: Plan, namespace: str, settings: SourceSettings) -> UnresolvedError:
+    """Turn a doubt into a question. If no selector can answer it, the choices are the query of each reading."""
+    is_configured = bool(explain_value_need([plan], namespace, settings, is_per_pod=bool(plan.selection.pod_label)))
 
+    def choose(reading: Plan) -> Choice:
+        renderer = build_renderer(decide_zero(reading, None), namespace, settings, is_configured=is_configured)
+        return choose_query(renderer.render(), infer_target_type(reading))
 
-def _list_pins(plan: Plan, workload: WorkloadFacts) -> list[Matcher]:
-    """Return the matchers that keep other tenants' series out of a query that the controller does not confine."""
-    selection = plan.selection
-    pins = list_origin_matchers(plan)
-    if selection.is_joined and selection.namespace_label:
-        pins.append(Matcher(selection.namespace_label, "=", workload.namespace))
-    if selection.pod_label and not selection.namespace_label:
-        pins.append(match_pods(workload, selection.pod_label))
-    return pins
+    match doubt.kind:
+        case DoubtKind.TYPE:
+            meaning = "a counter"
+            first = choose(replace(plan, is_counter=True, is_queue=False, is_average=False))
+        case DoubtKind.COPIES:
+            meaning = "copies"
+            first = choose(replace(plan, copy_labels=(*plan.copy_labels, *doubt.labels)))
+        case DoubtKind.FUTURE_COPIES:
+            meaning = "a broker's exporter"
+            first = choose(replace(plan, is_queue=True))
+        case DoubtKind.SHARED_QUEUE:
+            meaning = "a shared queue"
+            renderer = build_renderer(replace(plan, is_queue=True), namespace, settings, is_configured=is_configured)
+            first = choose_query(renderer.render_single_value("max"), "AverageValue")
+        case _:
+            return UnresolvedError(doubt.text, doubt.choices, plan.selection.doubts)
+    return UnresolvedError(f"{doubt.text}; choose the first query for {meaning}, or the second", [first, choose(plan)])

@@ -15,7 +15,7 @@ from controller.tools.query_shape import MetricSelector, QueryShape, SelectorUse
 from controller.tools.resolver.absence import explain_absence
 from controller.tools.resolver.model import Choice, Series, WorkloadFacts, list_values, match_any
 from controller.tools.resolver.ownership import NAMESPACE_LABEL, get_host
-from controller.tools.resolver.rendering import COMPLETE_SCRAPES, format_range
+from controller.tools.resolver.rendering import format_range
 from controller.tools.resolver.resolver import HISTORY_S, Resolver
 from controller.tools.resolver.samples import measure_longest_interval_s
 from controller.tools.resolver.written import USES_MAX
@@ -36,6 +36,7 @@ class Cause(NamedTuple):
         is_of_own_pods: Whether those series were the workload's pods' own.
         may_derive: Whether another query could find series.
         choices: The arguments of `create` for similar selectors that have series.
+        remedy: The fix, if the cause has one of its own.
     """
 
     code: Code
@@ -44,6 +45,7 @@ class Cause(NamedTuple):
     is_of_own_pods: bool = False
     may_derive: bool = False
     choices: tuple[Choice, ...] = ()
+    remedy: str = ""
 
 
 class MappedLabel(NamedTuple):
@@ -203,13 +205,13 @@ async def check_range(resolver: Resolver, use: SelectorUse) -> Cause | None:
     series = await resolver.fetch_optional(f"{use.selector}[{max(600, 2 * round(use.range_s))}s]")
     interval_s = measure_longest_interval_s(series)
     needed = 2 if use.is_rate else 1
-    if use.counts_scrapes:
-        needed = COMPLETE_SCRAPES
+    if use.minimum:
+        needed = round(use.minimum)
     if use.range_s < needed * interval_s:
         window = format_range(round(use.range_s)) if use.range_s >= 1 else f"{use.range_s:g}s"
         text = f"the range [{window}] holds too few samples of {use.selector.name}, which has one every {interval_s}s"
         return Cause(Code.PROMETHEUS_NO_DATA, text, may_derive=True)
-    if use.counts_scrapes:
+    if use.minimum:
         return Cause(Code.PROMETHEUS_NO_DATA, f"{use.selector.name} has not had {needed} scrapes in a row yet")
     return None
 

@@ -1,29 +1,24 @@
 """Check whether the active controller could read a metric, and say what an administrator must change."""
 
-import json
-from contextlib import suppress
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from controller.kube.errors import ApiError, NotFound
-from controller.metrics.prometheus.configured import format_value_path
 from controller.tools.client.client import connect_controller
 from controller.tools.client.options import ControllerLocation
 from controller.tools.client.prometheus import ClusterAccess
 from controller.tools.client.request import get_json
-from controller.tools.diagnosis.ecosystem import HELM, find_tool
+from controller.tools.diagnosis.ecosystem import find_tool
 from controller.tools.diagnosis.reports import get_field
 from controller.tools.errors import ResponseError, UnreachableError
 from controller.tools.introspection.routes.sources import Sources
 from controller.tools.resolver.definition import DerivedMetric
-from controller.tools.shell import Command
 from controller.tools.summary import PATH as TOP_PATH
 from controller.tools.summary import TopResponse
 
-_CHART: Final = "hpa-controller"
-_API_SERVICES: Final = {"custom": "v1beta2.custom.metrics.k8s.io", "external": "v1beta1.external.metrics.k8s.io"}
+_API_SERVICE: Final = "v1beta2.custom.metrics.k8s.io"
 
 
 class InstallationCheck(msgspec.Struct, frozen=True):
@@ -31,12 +26,12 @@ class InstallationCheck(msgspec.Struct, frozen=True):
 
     Attributes:
         obstacle: The reason that it could not, or "".
-        upgrade: The command with which an administrator adds the metric's queries, if they are missing.
+        needs_values: Whether an administrator must add the metric's queries to the chart's values.
         warning: What could not be confirmed, or "".
     """
 
     obstacle: str = ""
-    upgrade: Command | None = None
+    needs_values: bool = False
     warning: str = ""
 
 
@@ -46,29 +41,27 @@ async def check_installation(
     """Check the installation for a metric of an HPA in `namespace`."""
     sources = cluster.sources
     if sources is None:
-        return await _check_without_installation(cluster, namespace, metric)
+        return _check_without_installation(cluster, metric)
 
     is_other_active = sources.is_shadow or await _is_other_controller_active(cluster, location, namespace)
-    api_problem = await _find_api_problem(cluster, sources, metric)
+    api_problem = await _find_api_problem(cluster, sources)
     if is_other_active and api_problem:
         return InstallationCheck(api_problem)
     if metric.value_reason and not metric.queries.items() <= sources.queries.get(namespace, {}).items():
-        obstacle = "an administrator must add the query with the command above; then run this command again"
-        return InstallationCheck(obstacle, await _build_upgrade(cluster, namespace, metric))
+        obstacle = "an administrator must add the query to the chart's values; then run this command again"
+        return InstallationCheck(obstacle, needs_values=True)
 
     if metric.value_reason:
         sources = replace(sources, query_annotations=True, serves_annotations=True)
-    if obstacle := sources.find_obstacle(metric.family, is_other_controller_active=bool(is_other_active)):
+    if obstacle := sources.find_obstacle("custom", is_other_controller_active=bool(is_other_active)):
         return InstallationCheck(obstacle)
-    problem_if_other = api_problem or sources.find_obstacle(metric.family, is_other_controller_active=True)
+    problem_if_other = api_problem or sources.find_obstacle("custom", is_other_controller_active=True)
     if is_other_active is None and problem_if_other:
         return InstallationCheck(warning=f"if the built-in HPA controller still runs: {problem_if_other}")
     return InstallationCheck()
 
 
-async def _check_without_installation(
-    cluster: ClusterAccess, namespace: str, metric: DerivedMetric
-) -> InstallationCheck:
+def _check_without_installation(cluster: ClusterAccess, metric: DerivedMetric) -> InstallationCheck:
     if cluster.is_outdated:
         return InstallationCheck(cluster.problem)
     if not cluster.is_forbidden:
@@ -80,10 +73,10 @@ async def _check_without_installation(
             warning="you may not read the installation, so check the result with `kubectl describe hpa`"
         )
     obstacle = (
-        "ask an administrator to run the command above; you may not see whether that is done, "
+        "ask an administrator to add the values above; you may not see whether that is done, "
         "so then add `--dry-run -o yaml` and apply the output"
     )
-    return InstallationCheck(obstacle, await _build_upgrade(cluster, namespace, metric))
+    return InstallationCheck(obstacle, needs_values=True)
 
 
 async def _is_other_controller_active(
@@ -103,12 +96,12 @@ async def _is_other_controller_active(
     return is_shadow or any(row.not_written == "foreign-writer" for row in rows)
 
 
-async def _find_api_problem(cluster: ClusterAccess, sources: Sources, metric: DerivedMetric) -> str:
+async def _find_api_problem(cluster: ClusterAccess, sources: Sources) -> str:
     """Return why the metrics API that the built-in controller needs does not lead to this installation, or ""."""
-    api = f"the built-in controller reads this metric from {metric.family}.metrics.k8s.io"
-    is_served = metric.family in sources.served_families
+    api = "the built-in controller reads this metric from custom.metrics.k8s.io"
+    is_served = "custom" in sources.served_families
     try:
-        found = await cluster.get("apis", "apiregistration.k8s.io", "v1", "apiservices", _API_SERVICES[metric.family])
+        found = await cluster.get("apis", "apiregistration.k8s.io", "v1", "apiservices", _API_SERVICE)
     except NotFound:
         return (
             f"{api}, which is not registered; set the chart value metricsApi.createApiServices=true"
@@ -126,33 +119,3 @@ async def _find_api_problem(cluster: ClusterAccess, sources: Sources, metric: De
         if condition.get("type") == "Available" and condition.get("status") == "False":
             return f"{api}, which is unavailable ({condition.get('reason')})"
     return ""
-
-
-async def _build_upgrade(cluster: ClusterAccess, namespace: str, metric: DerivedMetric) -> Command:
-    """Build the command that adds a metric's queries to the release, and keeps all other values."""
-    installed_in = cluster.sources.namespace if cluster.sources and cluster.sources.namespace else "hpa-system"
-    release = await _find_release(cluster, installed_in)
-    arguments = [
-        "helm",
-        "upgrade",
-        release,
-        f"charts/{_CHART}",
-        f"--namespace={installed_in}",
-        "--reuse-values",
-        "--wait",
-    ]
-    for name, query in metric.queries.items():
-        arguments += ("--set-json", f"{format_value_path(namespace, name)}={json.dumps(query)}")
-    return Command(tuple(arguments))
-
-
-async def _find_release(cluster: ClusterAccess, namespace: str) -> str:
-    """Return the name of the only release in a namespace, or else the name that the guides use."""
-    releases = set()
-    with suppress(ApiError):
-        path = ("apis", "apps", "v1", "namespaces", namespace, "deployments")
-        listed = await cluster.get(*path, labelSelector=f"app.kubernetes.io/name={_CHART}")
-        for deployment in get_field(listed, "items", list):
-            releases.add(get_field(deployment, "metadata.annotations", dict).get(HELM.source_keys[0], ""))
-    release = releases.pop() if len(releases) == 1 else ""
-    return release if release[:1].isalnum() else _CHART

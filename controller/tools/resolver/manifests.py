@@ -2,22 +2,24 @@
 
 import copy
 from collections.abc import Mapping, Sequence
-from itertools import count
-from typing import Any
+from typing import Any, Final
 
 import yaml
-from msgspec.structs import replace
 
 from controller.api.annotations import ANNOTATION, get_queries
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.spec import ExternalMetric, ObjectMetric, PodsMetric
+from controller.api.spec import ExternalMetric, ObjectMetric, PodsMetric, Settings
 from controller.tools.errors import CommandError
-from controller.tools.guards import build_guard_name, find_guards
-from controller.tools.resolver.definition import DerivedMetric, build_metric_name
+from controller.tools.holds import GUARD_SUFFIX, HOLD_SUFFIX, find_holds
+from controller.tools.resolver.definition import format_reference
 from controller.tools.resolver.model import WorkloadFacts
+from controller.util.timestamps import NANOSECONDS
 
 Manifest = dict[str, Any]
 NamedMetric = PodsMetric | ObjectMetric | ExternalMetric
+
+DEFAULT_WINDOW_S: Final = Settings().downscale_stabilization_ns // NANOSECONDS
+_WINDOW_MAX_S: Final = 3600
 
 
 class _Dumper(yaml.SafeDumper):
@@ -33,47 +35,6 @@ def dump_yaml(value: object) -> str:
     return yaml.dump(value, Dumper=_Dumper, sort_keys=False, width=1_000_000)
 
 
-def choose_name(
-    metric: DerivedMetric,
-    owner: str,
-    hpas: Sequence[HorizontalPodAutoscaler],
-    configured: Mapping[str, str],
-    reserved: Sequence[str] = (),
-) -> DerivedMetric:
-    """Rename a metric if its name, or that of its guard, has another meaning in the namespace.
-
-    A request to a metrics API does not name its HPA, so only equal queries may share a name.
-
-    Args:
-        metric: The metric with its preferred name.
-        owner: The name of its HPA.
-        hpas: The other HPAs of the namespace.
-        configured: The namespace's queries in the chart value `prometheus.queries`.
-        reserved: The names of the HPA's other metrics.
-    """
-    meanings: list[tuple[str, str | None]] = [*configured.items(), *((name, None) for name in reserved)]
-    for hpa in hpas:
-        annotated = get_queries(hpa.metadata).by_metric
-        names = {item.metric.name for item in hpa.spec.metrics if isinstance(item, NamedMetric)}
-        meanings += ((name, annotated.get(name)) for name in {*names, *annotated} if name not in configured)
-
-    def is_free(candidate: DerivedMetric) -> bool:
-        queries = candidate.queries
-        guard_name = build_guard_name(candidate.name)
-        for name, query in meanings:
-            if name.lower() in (candidate.name, guard_name) and query != queries.get(name, ""):
-                return False
-        return True
-
-    if is_free(metric):
-        return metric
-    stem = metric.name
-    if not stem.startswith(build_metric_name(owner, is_rate=False)):
-        stem = build_metric_name(stem, is_rate=False, prefix=owner)
-    candidates = (replace(metric, name=f"{stem}_{number}" if number > 1 else stem) for number in count(1))
-    return next(filter(is_free, candidates))
-
-
 def build_manifest(
     name: str,
     workload: WorkloadFacts,
@@ -82,12 +43,11 @@ def build_manifest(
     queries: Mapping[str, str],
 ) -> Manifest:
     """Build a new HPA. `limits` has its minimum and maximum, and `queries` the content of its annotation."""
-    target = workload.target
     metadata: dict[str, Any] = {"name": name, "namespace": workload.namespace}
     if queries:
         metadata["annotations"] = {ANNOTATION: dump_yaml(dict(queries))}
     spec = {
-        "scaleTargetRef": {"apiVersion": target.api_version, "kind": target.kind, "name": target.name},
+        "scaleTargetRef": format_reference(workload.target),
         "minReplicas": limits[0],
         "maxReplicas": limits[1],
         "metrics": list(metrics),
@@ -95,13 +55,26 @@ def build_manifest(
     return {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": metadata, "spec": spec}
 
 
+def get_window_s(manifest: Manifest) -> int | None:
+    """Return an HPA's scale-down stabilization window, or None if it has the default."""
+    window_s: int | None = manifest["spec"].get("behavior", {}).get("scaleDown", {}).get("stabilizationWindowSeconds")
+    return window_s
+
+
+def extend_default_window(manifest: Manifest, needed_s: int) -> None:
+    """Set the scale-down stabilization window if the HPA has the default, and that is too short."""
+    if get_window_s(manifest) is None and needed_s > DEFAULT_WINDOW_S:
+        behavior = manifest["spec"].setdefault("behavior", {})
+        behavior.setdefault("scaleDown", {})["stabilizationWindowSeconds"] = min(needed_s, _WINDOW_MAX_S)
+
+
 def find_replaced(hpa: HorizontalPodAutoscaler, name: str) -> list[int]:
-    """Return the index of the metric with this name, and then that of any guard. Raise CommandError without one."""
-    guards = find_guards(hpa.spec.metrics)
+    """Return the index of the metric with this name, and then that of any hold. Raise CommandError without one."""
+    holds = find_holds(hpa.spec.metrics)
     named = {
         index: metric.metric.name
         for index, metric in enumerate(hpa.spec.metrics)
-        if isinstance(metric, NamedMetric) and index not in guards
+        if isinstance(metric, NamedMetric) and index not in holds
     }
     indexes = [index for index, found in named.items() if found == name]
     if not indexes:
@@ -109,7 +82,7 @@ def find_replaced(hpa: HorizontalPodAutoscaler, name: str) -> list[int]:
         raise CommandError(f"HPA {hpa.key} has no Pods, Object or External metric named {name}{others}")
     if len(indexes) > 1:
         raise CommandError(f"HPA {hpa.key} has {len(indexes)} metrics named {name}; rename all but one of them first")
-    return [*indexes, *(index for index, guarded in guards.items() if guarded == name)]
+    return [*indexes, *(index for index, held in holds.items() if held == name)]
 
 
 def replace_metric(
@@ -119,7 +92,7 @@ def replace_metric(
     metrics: Sequence[Mapping[str, Any]],
     queries: Mapping[str, str],
 ) -> Manifest:
-    """Return the `live` object of an HPA with `metrics` and `queries` in place of one metric and its guard.
+    """Return the `live` object of an HPA with `metrics` and `queries` in place of one metric and its hold.
 
     Raises:
         CommandError: The HPA has no such metric, or its annotation cannot be changed without losing other queries.
@@ -139,7 +112,8 @@ def replace_metric(
             entries.append(entry)
     manifest["spec"]["metrics"] = entries
 
-    kept = {key: query for key, query in annotated.by_metric.items() if key not in (name, build_guard_name(name))}
+    removed = (name, name + HOLD_SUFFIX, name + GUARD_SUFFIX)
+    kept = {key: query for key, query in annotated.by_metric.items() if key not in removed}
     metadata = manifest["metadata"]
     metadata.pop("managedFields", None)
     annotations = metadata.setdefault("annotations", {})

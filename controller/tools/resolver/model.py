@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from enum import Enum, auto
 from typing import Final, Literal
 
 import msgspec
@@ -38,10 +39,15 @@ class WorkloadFacts(msgspec.Struct, frozen=True):
 
 
 class Overrides(msgspec.Struct, frozen=True):
-    """The user's answers, which replace the inference. None leaves a question to the data."""
+    """The user's answers, which replace the inference. None leaves a question to the data.
+
+    Attributes:
+        may_reach_zero: Whether the HPA has minReplicas 0.
+    """
 
     target_type: TargetType | None = None
     is_absent_zero: bool | None = None
+    may_reach_zero: bool = False
 
 
 class Series(msgspec.Struct, frozen=True):
@@ -71,12 +77,50 @@ class Series(msgspec.Struct, frozen=True):
         return self.labels.get(label, "")
 
 
-class UnresolvedError(Exception):
-    """The data does not determine a metric. Each of the `choices` would."""
+class DoubtKind(Enum):
+    """The questions that the data can leave open."""
 
-    def __init__(self, message: str, choices: Iterable[Choice] = ()) -> None:
+    SERIES = auto()
+    """Do these series measure the workload's load? The author of a written query has decided that."""
+    OTHER_WORKLOAD = auto()
+    """Should the workload scale on what the pods of another workload report about themselves?"""
+    TYPE = auto()
+    """Are the series counters or gauges?"""
+    REPEATED_EVENTS = auto()
+    """Do the values of a label count the same events?"""
+    COPIES = auto()
+    """Are the series of several targets copies or parts?"""
+    FUTURE_COPIES = auto()
+    """Would a second pod of the exporter repeat the count?"""
+    SHARED_QUEUE = auto()
+    """Do all pods report one queue?"""
+    OTHER_PODS = auto()
+    """Does the selector name the pods of other workloads on purpose?"""
+
+
+class Doubt(msgspec.Struct, frozen=True):
+    """An open question. The inference goes on with the plainest reading, and its caller decides what to do.
+
+    Attributes:
+        choices: The selectors that would settle the question.
+        labels: The labels in question.
+        is_slight: Whether only a name suggests the other reading.
+    """
+
+    kind: DoubtKind
+    text: str
+    choices: tuple[Choice, ...] = ()
+    labels: tuple[str, ...] = ()
+    is_slight: bool = False
+
+
+class UnresolvedError(Exception):
+    """The data does not determine a metric. Each of the `choices` would. `doubts` has all open questions."""
+
+    def __init__(self, message: str, choices: Iterable[Choice] = (), doubts: Iterable[Doubt] = ()) -> None:
         super().__init__(message)
         self.choices = tuple(choices)
+        self.doubts = tuple(doubts)
 
 
 class Selection(msgspec.Struct):
@@ -86,21 +130,17 @@ class Selection(msgspec.Struct):
         given: The user's selector.
         series: The selected series.
         target_labels: The labels that tell how a series was scraped, instead of what it measures.
-        is_written: Whether the selector comes from a written query, whose author chose the series.
         matchers: The matchers that were added.
+        probe_matchers: The matchers that leave out probes. Their series still show that an idle pod is scraped.
         owner_label: The label that tells the pods apart, or "" if the series are not those of the workload's pods.
         pod_label: The same label if it holds pod names, as a Pods metric needs.
+        pod_matcher: The matcher for the present and future pods in that label, or None if no pattern fits only them.
         name_label: The label that holds the name of the workload or its Service, or "".
         namespace_label: The label that holds the workload's namespace, or "".
-        is_joined: Whether the pod and namespace labels come from `target_info`.
+        info: The selection of `target_info` that the pod and namespace labels come from, or None.
         local: The series of `given` that were scraped in the workload's namespace, whether selected or not.
         age_s: The age of the newest sample.
         deleted_pods: The former pods of the workload whose series are still exported.
-        may_be_shared: Whether the pods may all report the same external value.
-        type_doubt: The reason that the series may be a counter or a gauge, or "".
-        copy_doubt: The reason that some series may be copies, or "".
-        sharing_doubt: The reason that the pods' series may not add up, or "".
-        repeated_labels: The labels whose values count the same events.
         probe_rate_per_s: The probe requests of one pod that the selected series may still count.
         doubled: The reasons for matchers that exclude second measurements of the same load.
         foreign: The reasons for matchers that exclude the load of other workloads.
@@ -109,26 +149,37 @@ class Selection(msgspec.Struct):
     given: MetricSelector
     series: list[Series]
     target_labels: frozenset[str] = frozenset()
-    is_written: bool = False
     matchers: list[Matcher] = []
+    probe_matchers: list[Matcher] = []
     owner_label: str = ""
     pod_label: str = ""
+    pod_matcher: Matcher | None = None
     name_label: str = ""
     namespace_label: str = ""
-    is_joined: bool = False
+    info: "Selection | None" = None
     local: list[Series] = []
     age_s: float = 0
     deleted_pods: list[str] = []
-    may_be_shared: bool = False
-    type_doubt: str = ""
-    copy_doubt: str = ""
-    sharing_doubt: str = ""
-    repeated_labels: list[str] = []
     probe_rate_per_s: float = 0
     doubled: list[str] = []
     foreign: list[str] = []
     evidence: list[str] = []
     warnings: list[str] = []
+    doubts: list[Doubt] = []
+
+    @property
+    def is_joined(self) -> bool:
+        """Whether the pod and namespace labels come from `target_info`."""
+        return self.info is not None
+
+    @property
+    def is_recorded(self) -> bool:
+        """Whether the name is that of a recording rule, which usually holds a rate."""
+        return ":" in self.given.name
+
+    def has_doubt(self, kind: DoubtKind) -> bool:
+        """Return whether a question is open."""
+        return any(doubt.kind is kind for doubt in self.doubts)
 
     @property
     def selector(self) -> MetricSelector:
@@ -148,15 +199,24 @@ class Selection(msgspec.Struct):
         self.matchers.append(matcher)
         return len(self.series) < count
 
-    def ask_for(self, label: str, problem: str, *, may_add_up: bool = False) -> UnresolvedError:
-        """Return an error whose choices are the values of a label."""
-        values = list_values(self.series, label)
+    def doubt_label(
+        self,
+        label: str,
+        problem: str,
+        among: Sequence[Series] = (),
+        *,
+        kind: DoubtKind = DoubtKind.SERIES,
+        may_add_up: bool = False,
+    ) -> None:
+        """Add a doubt whose choices are the values of a label, in the selected series or `among` others."""
+        values = list_values(among or self.series, label)
         if self.given.mentions(label):
             values = list(filter(None, values))
         matchers = [Matcher(label, "=", value) for value in values[:CHOICES_MAX]]
         if may_add_up:
             matchers.append(Matcher(label, "=~", ".*"))
-        return UnresolvedError(f"{problem}; add a matcher", (choose_metric(self.given.add(item)) for item in matchers))
+        choices = tuple(choose_metric(self.given.add(item)) for item in matchers)
+        self.doubts.append(Doubt(kind, f"{problem}; add a matcher", choices, (label,)))
 
 
 class HealthSeries(msgspec.Struct, frozen=True):
@@ -173,11 +233,13 @@ class ScrapeTargets(msgspec.Struct, frozen=True):
         matchers: The matchers for their `up` series. They stay valid when a pod is replaced.
         up: The `up` series that match now.
         is_exclusive: Whether every target that matches exports the metric, so that none can vouch for another.
+        are_pods: Whether the targets are the workload's pods, with the same pod label as the series.
     """
 
     matchers: tuple[Matcher, ...]
     up: tuple[Series, ...]
     is_exclusive: bool = True
+    are_pods: bool = False
     health: tuple[HealthSeries, ...] = ()
 
 
@@ -189,9 +251,9 @@ class Plan(msgspec.Struct, frozen=True):
         is_type_certain: Whether the metadata or the samples confirm `is_counter`.
         is_average: Whether each series is an average or a fraction, which must not be added up.
         copy_labels: The labels in which copies of one measurement were seen to differ.
-        replica_labels: The labels in which a second pod of the exporter would differ, if its series would be copies.
+        is_queue: Whether the series describe something outside their exporter, so that further series are copies.
         targets: The scrape targets, or None if no `up` series describes the series.
-        is_scraped: Whether Prometheus scrapes the series, even if not from the pods that they describe.
+        namespace_labels: The labels in which the scrape targets of this Prometheus have their namespace.
         has_own_timestamps: Whether the exporter dates its samples, so that they do not arrive at regular times.
         is_absent_zero: Whether an absent series reads as 0.
     """
@@ -202,11 +264,22 @@ class Plan(msgspec.Struct, frozen=True):
     is_type_certain: bool = True
     is_average: bool = False
     copy_labels: tuple[str, ...] = ()
-    replica_labels: tuple[str, ...] = ()
+    is_queue: bool = False
     targets: ScrapeTargets | None = None
-    is_scraped: bool = False
+    namespace_labels: tuple[str, ...] = ("namespace",)
     has_own_timestamps: bool = False
     is_absent_zero: bool = False
+
+    @property
+    def sources(self) -> list[Series]:
+        """The `up` series of the targets that export the selected series."""
+        sources = {item.source for item in self.selection.series}
+        return [up for up in self.targets.up if up.source in sources] if self.targets else []
+
+    @property
+    def can_show_idle(self) -> bool:
+        """Whether an `up` series can supply the zero for an absent series."""
+        return self.targets is not None and (self.targets.are_pods or not self.selection.pod_label)
 
 
 def choose_metric(selector: MetricSelector) -> Choice:

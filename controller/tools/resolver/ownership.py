@@ -10,9 +10,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from controller.metrics.prometheus.promql.patterns import is_allowed_pattern
 from controller.metrics.prometheus.promql.selectors import Matcher, format_matchers
 from controller.tools.query_shape import MetricSelector
 from controller.tools.resolver.model import (
+    Doubt,
+    DoubtKind,
     Selection,
     Series,
     UnresolvedError,
@@ -25,13 +28,14 @@ from controller.tools.resolver.model import (
     list_varying,
     match_any,
 )
-from controller.tools.resolver.pod_names import build_pod_name_pattern
+from controller.tools.resolver.pod_names import build_pod_name_pattern, match_pods
 from controller.tools.resolver.samples import SCRAPES_PER_WINDOW, drop_ended, measure_interval_s
 
 INFO: Final = "target_info"
 """The series in which OpenTelemetry stores the pod and namespace of a `job` and `instance`."""
 
 NAMESPACE_LABEL: Final = re.compile(r"namespace|(^|_)ns$", re.IGNORECASE)
+USUAL_NAMESPACE_LABELS: Final = ("namespace", "kubernetes_namespace", "k8s_namespace_name", "k8s.namespace.name")
 REPLICA_LABEL: Final = re.compile(r"(^|_)replica_*$|^prometheus$")
 VOLATILE_LABEL: Final = re.compile(
     r"pod|^instance$|node|host|hash|revision|version|leader|zone|replica|chart|generation|(^|[_.])(u?id|ip)$"
@@ -48,6 +52,7 @@ _USUAL_TARGET_LABEL: Final = re.compile(
     r"service|endpoint|metrics_path|(kubernetes_)?(pod|node|namespace)(_name)?|kubernetes_name"
 )
 _SAMPLED_PODS: Final = 3
+_MENTIONS_MAX: Final = 10
 
 
 def build_name_pattern(workload: WorkloadFacts, *, is_qualified: bool = False) -> str:
@@ -61,9 +66,20 @@ def build_name_pattern(workload: WorkloadFacts, *, is_qualified: bool = False) -
 
 
 def build_mention_pattern(workload: WorkloadFacts) -> str:
-    """Return a regular expression for the label values that `choose_narrowing` looks for."""
-    pods = [escape(pod.name) for pod in workload.pods[:_SAMPLED_PODS]]
-    return "|".join((*pods, build_pod_name_pattern(workload.target), workload.namespace, build_name_pattern(workload)))
+    """Return a pattern that Prometheus can match cheaply, for the label values that may mention a workload.
+
+    It also matches other values, which the caller must drop. Further pods and Services are left out until it fits.
+    """
+    names = list(dict.fromkeys((workload.target.name, *workload.services)))
+    parts = [workload.namespace]
+    for pod in workload.pods[:_SAMPLED_PODS]:
+        parts += (pod.name, *(address for address, name in workload.addresses.items() if name == pod.name))
+    for count in range(_MENTIONS_MAX, 0, -1):
+        exact = "|".join(map(escape, names[:count]))
+        pattern = f"{exact}|.*({'|'.join(map(escape, parts[:count]))}).*"
+        if is_allowed_pattern(pattern):
+            return pattern
+    return f".*{workload.namespace}.*"
 
 
 def choose_narrowing(workload: WorkloadFacts, mentions: Sequence[Series]) -> tuple[Matcher | None, bool]:
@@ -94,8 +110,6 @@ def select_series(
     series: Sequence[Series],
     targets: Sequence[Series] = (),
     infos: Sequence[Series] = (),
-    *,
-    is_written: bool = False,
 ) -> Selection:
     """Select the series of a workload's pods, or else those that name it, or else all.
 
@@ -105,12 +119,11 @@ def select_series(
         series: All series of `given`, or those of some pods.
         targets: The `up` series of their jobs.
         infos: The `target_info` series of their jobs.
-        is_written: See `Selection`.
 
     Raises:
-        UnresolvedError: The series belong to another workload, or mention this one in several roles.
+        UnresolvedError: The series cannot be separated from another workload's, or mention this one in several roles.
     """
-    selection = Selection(given, list(series), find_target_labels(series, targets), is_written)
+    selection = Selection(given, list(series), find_target_labels(series, targets))
     is_own = _select_by_pod(selection, workload) or _select_by_info(selection, workload, infos)
     if not (is_own or _select_by_address(selection, workload)):
         _select_by_name(selection, workload)
@@ -130,7 +143,7 @@ def get_host(series: Series) -> str:
 
 def get_scraped_namespace_label(labels: Mapping[str, str]) -> str:
     """Return the label in which Prometheus records the namespace of a scrape target, or ""."""
-    return next((label for label in ("namespace", "kubernetes_namespace") if label in labels), "")
+    return next((label for label in USUAL_NAMESPACE_LABELS if label in labels), "")
 
 
 def get_scraped_namespace(series: Series) -> str:
@@ -142,22 +155,35 @@ def check_origin(selection: Selection, workload: WorkloadFacts) -> None:
     """Name where series from another namespace were scraped.
 
     Any pod can export labels that name any workload, so such series never replace or join the others silently.
-
-    Raises:
-        UnresolvedError: Series of the selector were scraped in several namespaces, and the user has chosen none.
     """
     elsewhere = [item for item in selection.series if get_scraped_namespace(item) not in ("", workload.namespace)]
-    if not elsewhere or selection.is_written:
+    if not elsewhere:
         return
     label = get_scraped_namespace_label(elsewhere[0].labels)
-    candidates = replace(selection, series=[*selection.local, *selection.series])
-    namespaces = list_values(candidates.series, label)
+    candidates = [*selection.local, *selection.series]
+    namespaces = list_values(candidates, label)
     if len(namespaces) > 1 and not selection.given.mentions(label):
         problem = f"series of this name were scraped in the namespaces {', '.join(filter(None, namespaces))}"
-        raise candidates.ask_for(label, problem)
+        selection.doubt_label(label, problem, candidates)
     jobs = ", ".join(list_values(elsewhere, "job"))
     places = ", ".join(list_values(elsewhere, label))
     selection.evidence.append(f"the series were scraped in the namespace {places}, by the job {jobs}")
+
+
+def list_origin_matchers(
+    selector: MetricSelector, series: Sequence[Series], namespace_labels: Iterable[str]
+) -> list[Matcher]:
+    """Return the matchers that a selector lacks for the job and the namespace in which its series were scraped.
+
+    A tenant can choose a job's name, and export any label that its target lacks. It cannot remove its target's
+    namespace label, so each of the `namespace_labels` is fixed, even if the series do not have it.
+    """
+    fixed = {item.label for item in selector.matchers if item.operator == "="}
+    labels = [label for label in namespace_labels if label not in fixed]
+    if all(item.get("job") for item in series) and not selector.mentions("job"):
+        labels.insert(0, "job")
+    matchers = (match_any(label, list_values(series, label)) for label in labels)
+    return [item for item in matchers if item not in selector.matchers]
 
 
 def find_target_labels(series: Sequence[Series], targets: Sequence[Series]) -> frozenset[str]:
@@ -255,16 +281,18 @@ def _select_by_pod(selection: Selection, workload: WorkloadFacts) -> bool:
             raise UnresolvedError(f"the pods appear in both {label} and {other}; add a matcher", choices)
     _keep_namespace(selection, workload, "pod" if label == "instance" else label, found[label])
     pods = set(list_values(found[label], label))
-    if any(
-        not (item.get(label) in names or pattern.fullmatch(item.get(label))) for item in drop_ended(selection.series)
-    ):
+    live = list_values(drop_ended(selection.series), label)
+    others = [name for name in live if name not in names and not pattern.fullmatch(name)]
+    selection.pod_matcher = match_pods(workload, label, others)
+    if others:
         # A list of names is deliberate. A prefix, such as api-.*, also matches api-v2 by accident.
         values = [item.value for item in selection.given.matchers if item.label == label]
         is_chosen = any(value and ("|" in value or not value.endswith((".*", ".+"))) for value in values)
         if not is_chosen:
             selection.foreign.append("the pods of other workloads")
-        elif selection.is_written:
-            selection.warnings.append(f"the matcher for {label} also selects the pods of other workloads")
+        else:
+            problem = f"the matcher for {label} also selects the pods of other workloads"
+            selection.doubts.append(Doubt(DoubtKind.OTHER_PODS, problem, is_slight=True))
     selection.deleted_pods = _list_deleted_pods(selection.series, label, workload)
     selection.series = [item for item in selection.series if item.get(label) in pods]
     selection.owner_label = label
@@ -311,7 +339,8 @@ def _select_by_info(selection: Selection, workload: WorkloadFacts, infos: Sequen
     ]
     if own:
         selection.series = own
-        selection.is_joined = True
+        selection.info = found
+        selection.pod_matcher = found.pod_matcher
         selection.owner_label = found.pod_label
         selection.pod_label = found.pod_label
         selection.namespace_label = found.namespace_label
@@ -366,7 +395,7 @@ def _select_by_address(selection: Selection, workload: WorkloadFacts) -> bool:
     selection.evidence.append(
         f"the label instance holds the pods' addresses, and {format_matchers([matcher])} selects only them"
     )
-    if is_unnamed and not selection.is_written:
+    if is_unnamed:
         selection.warnings.append(
             f"any other workload that exports this series with {format_matchers([matcher])} would count too"
         )
@@ -397,9 +426,9 @@ def _select_by_name(selection: Selection, workload: WorkloadFacts) -> None:
                 found.setdefault(label, []).append(item)
     if not found:
         _keep_namespace(selection, workload, "", series)
-        is_chosen = selection.is_written or selection.namespace_label or selection.given.mentions(namesake)
+        is_chosen = selection.namespace_label or selection.given.mentions(namesake)
         if namesake and not is_chosen:
-            raise selection.ask_for(namesake, f"the series name {workload.target.name}, but in another namespace")
+            selection.doubt_label(namesake, f"the series name {workload.target.name}, but in another namespace")
         return
     labels = [label for label in found if selection.given.mentions(label)]
     labels = labels or [label for label in found if label not in selection.target_labels] or list(found)

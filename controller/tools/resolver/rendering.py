@@ -1,34 +1,24 @@
-"""Render a plan as PromQL that stays right while monitoring fails.
+"""Render a plan as PromQL: a query that reports the data as it is, and a hold for the times when that is incomplete.
 
-`rate()` is too low while its range has a gap at either end, and a sum is too low while a target is missing. A query per
-pod therefore has no value for such a pod, which Kubernetes counts as being at its target on a scale-down. A total must
-keep its value to scale up, so a separate guard has no value instead.
+`rate()` is too low while its range has a gap, and a sum is too low while a target is missing. The query hides neither,
+because that would delay a scale-up. The stabilization window bridges the start of a fault, until the hold notices it.
 """
 
 import math
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 from controller.metrics.prometheus.promql.literals import quote_string
 from controller.metrics.prometheus.promql.selectors import Matcher, format_label
-from controller.tools.query_shape import SCRAPE_WAIT_MAX_S, MetricSelector
-from controller.tools.resolver.model import Plan, WorkloadFacts, escape, group_by, list_values, match_any, matches
-from controller.tools.resolver.ownership import INFO
-from controller.tools.resolver.pod_names import build_pod_name_pattern
-from controller.tools.resolver.samples import SCRAPES_PER_WINDOW, measure_jitter_s
-
-CACHE_LIFETIME_S: Final = 5
-"""The longest time for which the served metrics APIs keep a result. A total can be this much older than its guard."""
+from controller.tools.query_shape import MetricSelector
+from controller.tools.resolver.combination import is_sampled_load, list_queue_parts
+from controller.tools.resolver.model import DoubtKind, Plan, Series, group_by, list_values, match_any
+from controller.tools.resolver.ownership import list_origin_matchers
+from controller.tools.resolver.pod_names import require_pod_matcher
+from controller.tools.resolver.samples import SCRAPES_PER_WINDOW
 
 COMPLETE_SCRAPES: Final = SCRAPES_PER_WINDOW + 1
-"""The scrapes in a row after which a series is as old as the range of its rate."""
-
-_IDLE_SCRAPES: Final = COMPLETE_SCRAPES + 2
-"""The scrapes in a row after which a pod without a series is idle.
-
-After an outage, pods return at different moments of an interval, and a rate needs half an interval more for its second
-range. Idle pods must return last, because Kubernetes would count a busy pod that is still missing as at its target.
-"""
+"""The samples that release a hold. A rate needs four, and the fifth covers targets that return one interval apart."""
 
 _RANGE_MAX_S: Final = 3600
 """The longest range that a query annotation may have."""
@@ -39,10 +29,6 @@ def format_range(seconds: int) -> str:
     return f"{seconds}s" if seconds % 60 else f"{seconds // 60}m"
 
 
-def _format_offset(seconds: int) -> str:
-    return f" offset {format_range(seconds)}" if seconds else ""
-
-
 def rename_pod_label(query: str, label: str) -> str:
     """Make a query return the pod in the label `pod`, as a Pods metric requires."""
     if label == "pod":
@@ -50,259 +36,242 @@ def rename_pod_label(query: str, label: str) -> str:
     return f'label_replace({query}, "pod", "$1", {quote_string(label)}, "(.+)")'
 
 
-def match_pods(workload: WorkloadFacts, label: str) -> Matcher:
-    """Return a matcher for the present and future pods of a workload."""
-    matcher = Matcher(label, "=~", build_pod_name_pattern(workload.target))
-    if all(matches(matcher, {label: pod.name}) for pod in workload.pods):
-        return matcher
-    return Matcher(label, "=~", f"{escape(workload.target.name)}-.+")
-
-
-def get_margin_s(plan: Plan) -> int:
-    """Return how late a sample may be without counting as missing.
-
-    `rate()` bridges a gap of 1.1 intervals at the ends of its range (`extrapolatedRate`). With a margin of about that
-    size, a range that holds its number of scrapes gives the right rate, even if one scrape in it was missed.
-    """
-    is_punctual = plan.is_scraped and not plan.has_own_timestamps
-    longest_s = max(1, round(plan.interval_s / 2))
-    if not (plan.is_counter and is_punctual):
-        return longest_s
-    if plan.selection.pod_label:  # The workloads of a namespace share one text, so it cannot depend on their jitter.
-        return max(1, plan.interval_s // 10)
-    jitter_s = math.ceil(measure_jitter_s(plan.selection.series, plan.interval_s))
-    return min(longest_s, max(1, plan.interval_s // 10, jitter_s))
-
-
-def get_wait_s(plan: Plan) -> int:
-    """Return the offset with which a rate waits for running scrapes, or 0 for a gauge.
-
-    A sample has the time at which its scrape began, but appears only at the end. Until then, the range has a gap that
-    is longer than its margin. Busy pods answer slowly, so the present scrape duration is no guide.
-    """
-    return min(plan.interval_s // 3, SCRAPE_WAIT_MAX_S) if plan.is_counter else 0
-
-
-def list_offsets_s(plan: Plan) -> tuple[int, ...]:
-    """Return the offsets of the ranges in which scrapes are counted. A rate needs two.
-
-    Because of its margin, a range sometimes has room for one more scrape, which can hide a missed one. Two ranges
-    that are half an interval apart never both have that room.
-    """
-    wait_s = get_wait_s(plan)
-    return (wait_s, wait_s + max(1, plan.interval_s // 2)) if plan.is_counter else (wait_s,)
-
-
-def count_guard_scrapes(plan: Plan, range_s: float = 0) -> int:
-    """Return how many scrapes in a row open the guard of a total that reads `range_s`, or the derived range.
-
-    They span that range, one more interval, and the cache lifetime.
-    """
-    scrapes_in_range = max(SCRAPES_PER_WINDOW, math.ceil((range_s - get_margin_s(plan)) / plan.interval_s))
-    scrapes = scrapes_in_range + 2 + math.ceil(CACHE_LIFETIME_S / plan.interval_s)
-    return max(1, min(scrapes, (_RANGE_MAX_S - get_margin_s(plan)) // plan.interval_s))
+def _format_labels(*labels: str) -> str:
+    return ", ".join(map(format_label, dict.fromkeys(labels)))
 
 
 class PlanRenderer:
-    """Renders the queries of one plan."""
+    """Renders the queries of one plan, each on one line. Methods raise UnresolvedError like `require_pod_matcher`."""
 
-    def __init__(self, plan: Plan, *, implied: Collection[Matcher] = (), pinned: Iterable[Matcher] = ()) -> None:
-        """Leave out the `implied` matchers, which the controller adds. Add `pinned` to the series that have them."""
+    def __init__(
+        self, plan: Plan, implied: Collection[Matcher] = (), *, pins_origin: bool = False, range_s: float = 0
+    ) -> None:
+        """Build a renderer.
+
+        Args:
+            plan: The plan, with a known scrape interval.
+            implied: The matchers to leave out, because the controller adds them.
+            pins_origin: Whether every selector says where its series were scraped, because nothing confines the query.
+            range_s: The range of a written query, which its hold must cover.
+        """
         self._plan = plan
         self._selection = plan.selection
         self._implied = implied
-        self._pinned = tuple(pinned)
+        self._pins_origin = pins_origin
         self._pod = format_label(plan.selection.pod_label) if plan.selection.pod_label else ""
-        self._window = self._format_window(COMPLETE_SCRAPES)
-        self._wait = _format_offset(get_wait_s(plan))
+        self._range = self._format_intervals(SCRAPES_PER_WINDOW)
+
+        scrapes = max(COMPLETE_SCRAPES, math.ceil(range_s / plan.interval_s) + 1)
+        self._needed = min(scrapes, _RANGE_MAX_S // plan.interval_s - 1)
+        self._hold_range = self._format_intervals(self._needed + 1)  # One scrape may fail, or still run.
 
     def render(self) -> str:
-        """Return the metric's query. A long query has one clause per line."""
+        """Return the metric's query."""
+        if self._selection.is_joined:
+            return self._render_joined()
         if self._pod:
             return rename_pod_label(self._render_per_pod(), self._selection.pod_label)
-        total = self.render_total()
-        return f"{total}\nor {self._render_total_zero()}" if self._plan.is_absent_zero else total
 
-    def render_total(self, across_pods: str = "") -> str:
+        total = self._render_total()
+        if is_sampled_load(self._plan):
+            total = f"avg_over_time({self._resample(total)})"
+        if not self._plan.is_absent_zero:
+            return total
+        if self._plan.targets is None:
+            return f"{total} or vector(0)"
+        return f"{total} or 0 * max({self._select_target(self._get_liveness_name())} == 1)"
+
+    def render_single_value(self, across_pods: str = "") -> str:
         """Return one value without a zero for absent series. `across_pods` is the aggregation of the pods' values."""
-        values = self._render_values()
+        operation = across_pods or self._operation
+        if self._selection.is_joined:
+            return f"{operation}({self._render_joined(require_pod_matcher(self._selection))})"
         if self._pod:
-            return f"{across_pods or self._operation}({self._sum_by_pod(values)})"
-        if across_pods == "max":
-            return f"max(sum by (instance) ({self._drop_copies(values)}))"
-        return f"{self._operation}({self._drop_copies(values)})"
+            return f"{operation}({self._render_per_pod(require_pod_matcher(self._selection))})"
+        if across_pods:
+            return f"{operation}(sum by (instance) ({self._drop_copies(self._render_values())}))"
+        return self._render_total()
 
-    def render_guard(self, range_s: float = 0) -> str:
-        """Return a condition that has a value only while a total is complete, or "" if no series can show that."""
+    def render_pod_hold(self) -> str:
+        """Return a query that is -999 for each pod with complete data, and 1 for the other pods.
+
+        The average is 1, which keeps the count, until a single pod makes it negative. With 0 in place of -999, the hold
+        would ask for the number of young pods, which the surge of a rollout makes too large.
+        """
         plan = self._plan
-        scrapes = count_guard_scrapes(plan, range_s)
-        window = self._format_window(scrapes)
+        label = self._selection.pod_label
+        samples = self._count_samples()
+        if self._selection.is_joined:
+            info = self._select_info()
+            marked = f"-999 * {info} and on (job, instance) {samples} >= {self._needed} or {info}"
+            return f"min by (pod) ({rename_pod_label(marked, label)})"
+
+        if plan.is_absent_zero and not plan.is_counter:  # All pods may omit the gauge.
+            samples = f"sum_over_time({self._select_pod_liveness()}[{self._hold_range}])"
+        complete = f"(max by ({self._pod}) ({samples}) >= bool {self._needed})"
+        for health in plan.targets.health if plan.targets and plan.targets.are_pods else ():
+            series = self._select_pod_target(health.name)
+            complete += f" * min by ({self._pod}) ({series} == bool {health.healthy_value})"
+        return rename_pod_label(f"1 - 1000 * {complete}", label)
+
+    def render_completeness(self, *, ignores_young: bool) -> str:
+        """Return a condition that has a value only while a total is complete, or "" if no series can show that.
+
+        Args:
+            ignores_young: Whether to ignore new and removed targets. Otherwise, frequent replacements prevent every
+                scale-down.
+        """
+        plan = self._plan
         if plan.targets is None:
-            if not self._can_count_own_samples():
-                return ""
-            return f"min(max by (instance) (count_over_time({self._select_series()}{window}{self._wait}))) >= {scrapes}"
+            needs_history = plan.is_counter or self._selection.is_recorded
+            return f"min(max by (instance) ({self._count_samples()})) >= {self._needed}" if needs_history else ""
 
         up = self._select_target("up")
-        conditions = [f"min(min_over_time({up}{window})) == 1"]
-        offsets = map(_format_offset, list_offsets_s(plan))
-        conditions += (f"min(count_over_time({up}{window}{offset})) >= {scrapes}" for offset in offsets)
+        scrapes = f"sum_over_time({up}[{self._hold_range}])"
+        if ignores_young:
+            scrapes += f" and {up} and {up} offset {self._format_intervals(self._needed + 3)}"
+        condition = f"min({scrapes}) >= {self._needed}"
+
         for health in plan.targets.health:
             worst = "min" if health.healthy_value else "max"
             series = self._select_target(health.name)
-            conditions.append(f"{worst}({worst}_over_time({series}{window})) == {health.healthy_value}")
-        if not plan.is_counter and not plan.replica_labels:
-            # A gauge leaves the total as soon as its target leaves discovery, before a scrape is overdue.
-            conditions.append(f"count({up}) >= count(count_over_time({up}{window}))")
-        if self._may_have_silent_pods():
-            conditions.append(
-                f"count(count by (instance) ({self._select_series()})) >= count(count by (instance) ({up}))"
-            )
-        return "\nand ".join(conditions)
+            condition += f" and {worst}({worst}_over_time({series}[{self._hold_range}])) == {health.healthy_value}"
+        if plan.is_absent_zero:
+            return condition
+        if plan.is_counter:  # Scrapes can succeed without the counter, and its rate is too low when it returns.
+            return f"{condition} and max({self._count_samples()}) >= {self._needed}"
+        is_from_pods = plan.targets.are_pods or self._selection.owner_label == "instance"
+        if is_from_pods and not self._selection.has_doubt(DoubtKind.SHARED_QUEUE):  # A saturated pod may be silent.
+            return f"{condition} unless count({up} == 1 unless on (instance) {self._select_series()})"
+        return condition
 
     @property
     def _operation(self) -> str:
         return "avg" if self._plan.is_average else "sum"
 
-    def _can_count_own_samples(self) -> bool:
-        """Return whether the value needs past samples. A recording rule usually holds a rate."""
-        return self._plan.is_counter or ":" in self._selection.given.name
-
-    def _may_have_silent_pods(self) -> bool:
-        """Return whether a total adds up the pods' own gauge, which a saturated pod may omit."""
-        plan = self._plan
-        is_own_gauge = bool(self._selection.owner_label) and not plan.is_counter
-        is_scraped_from_pods = plan.targets is not None and plan.targets.is_exclusive
-        return is_own_gauge and is_scraped_from_pods and not plan.is_absent_zero and not self._selection.may_be_shared
-
-    def _render_per_pod(self) -> str:
-        plan = self._plan
+    def _render_total(self) -> str:
         values = self._render_values()
-        series = self._select_series()
-        clauses = [self._sum_by_pod(values)]
-        if plan.is_counter and not self._selection.is_joined:
-            for offset_s in list_offsets_s(plan):
-                scrapes = f"count_over_time({series}{self._window}{_format_offset(offset_s)})"
-                clauses.append(f"and max by ({self._pod}) ({scrapes}) >= {COMPLETE_SCRAPES}")
-        if plan.is_absent_zero:
-            clauses.append(f"or 0 * (min by ({self._pod}) ({self._count_idle_scrapes()}) >= {_IDLE_SCRAPES})")
-            clauses.append(f"unless count by ({self._pod}) ({series})")
-        return "\n".join(clauses)
+        if not self._plan.is_queue:
+            return f"{self._operation}({self._drop_copies(values)})"
+        parts = list_queue_parts(self._plan)
+        return f"sum(max by ({_format_labels(*parts)}) ({values}))" if parts else f"max({values})"
 
-    def _count_idle_scrapes(self) -> str:
-        """Return the recent scrapes of each target that works now, and that would export the series under load.
-
-        The target of a sidecar must not vouch for an application that is not scraped. Workloads share the text of a
-        rate, so it names no job, but asks which jobs export the counter. An idle job may export no gauge at all.
-        """
-        selection = self._selection
-        if self._plan.is_counter:
-            return f"{self._count_live_scrapes()} and on (job) {self._select_target(selection.given.name)}"
-        return self._count_live_scrapes(match_any("job", list_values(selection.series, "job")))
-
-    def _count_live_scrapes(self, *matchers: Matcher) -> str:
-        liveness = self._select_target(self._get_liveness_name(), *matchers)
-        # The range has a margin, so it can still hold enough scrapes just after the first failed one.
-        return f"{liveness} * sum_over_time({liveness}{self._format_window(_IDLE_SCRAPES)}{self._wait})"
-
-    def _get_liveness_name(self) -> str:
-        """Return the series that is 1 while an exporter is scraped and has its backend."""
-        health = self._plan.targets.health if self._plan.targets else ()
-        return next((item.name for item in health if item.healthy_value == 1), "up")
-
-    def _render_total_zero(self) -> str:
-        targets = self._plan.targets
-        if targets is None:
-            return "vector(0)"
-        up = self._select_target("up")
-        conditions = [f"min({up}) == 1"]
-        if self._plan.is_counter:
-            conditions = [f"min(sum_over_time({up}{self._window}{self._wait})) >= {COMPLETE_SCRAPES}"]
-        for health in targets.health:
-            worst = "min" if health.healthy_value else "max"
-            conditions.append(f"{worst}({self._select_target(health.name)}) == {health.healthy_value}")
-        return f"0 * ({' and '.join(conditions)})"
-
-    def _render_values(self) -> str:
-        """Return the value of each series."""
-        series = self._select_series()
-        if not self._plan.is_counter:
-            return self._join_pods(self._render_gauge(series))
-        values = f"rate({series}{self._format_window(SCRAPES_PER_WINDOW)}{self._wait})"
-        if self._selection.series[0].is_histogram:
-            values = f"histogram_count({values})"
-        if self._selection.is_joined:
-            samples = f"max by (job, instance) (count_over_time({series}{self._window}{self._wait}))"
-            values = f"({values}\nand on (job, instance) {samples} >= {COMPLETE_SCRAPES})\n"
-        return self._join_pods(values)
-
-    def _render_gauge(self, series: str) -> str:
-        values = series
-        if self._has_separate_parts():
-            # A failed scrape removes a part at once, but a cached guard stays open for a moment.
-            hold_s = self._plan.interval_s + get_margin_s(self._plan) + CACHE_LIFETIME_S
-            values = f"({series} or last_over_time({series}[{format_range(hold_s)}]))"
-        return f"clamp_min({values}, 0)" if self._may_be_negative() else values
-
-    def _has_separate_parts(self) -> bool:
-        """Return whether a total adds up different gauges of several exporters, and counts an old pod's only once."""
+    def _render_per_pod(self, *matchers: Matcher) -> str:
         plan = self._plan
-        if not plan.replica_labels or plan.targets is None or "instance" in plan.copy_labels:
-            return False
-        return len(list_values(self._selection.series, "instance")) > 1
+        pod = self._selection.pod_label
+        copies = self._list_copy_labels()
+        query = f"{self._operation} by ({_format_labels(pod, *copies)}) ({self._render_values(*matchers)})"
+
+        # Two good scrapes without a value mean that a pod is idle.
+        scraped = f"sum_over_time({self._select_pod_liveness()}[{self._range}]) > 1"
+        if plan.is_absent_zero and plan.is_counter:
+            return f"max by ({self._pod}) ({query} or 0 * ({scraped} and on (job) {self._select_series()}))"
+        query = self._smooth(f"max by ({self._pod}) ({query})" if copies else query)
+        return f"{query} or 0 * max by ({self._pod}) ({scraped})" if plan.is_absent_zero else query
+
+    def _render_joined(self, *matchers: Matcher) -> str:
+        has_one_job = self._pins_origin and len(list_values(self._selection.series, "job")) == 1
+        source = "instance" if has_one_job else "job, instance"
+        values = self._smooth(self._render_values())
+        info = rename_pod_label(self._select_info(*matchers), self._selection.pod_label)
+        joined = f"{values} * on ({source}) group_left (pod) max by ({source}, pod) ({info})"
+        return f"{self._operation} by (pod) ({self._drop_copies(joined)})"
+
+    def _render_values(self, *matchers: Matcher) -> str:
+        """Return the value of each series."""
+        series = self._select_series(*self._selection.probe_matchers, *matchers)
+        if not self._plan.is_counter:
+            return f"clamp_min({series}, 0)" if self._may_be_negative() else series
+        rate = f"rate({series}[{self._range}])"
+        return f"histogram_count({rate})" if self._selection.series[0].is_histogram else rate
+
+    def _smooth(self, values: str) -> str:
+        """Average the pods' gauges. `avg_over_time` would count moved load in both the old and the new pod."""
+        if not is_sampled_load(self._plan):
+            return values
+        return f"sum_over_time({self._resample(values)}) / {SCRAPES_PER_WINDOW}"
+
+    def _resample(self, values: str) -> str:
+        return f"{values}[{self._range}:{self._format_intervals(1)}]"
+
+    def _count_samples(self) -> str:
+        return f"count_over_time({self._select_series()}[{self._hold_range}])"
 
     def _may_be_negative(self) -> bool:
         """Return whether a series can be negative, which Kubernetes reads as a huge load. Lag exporters report -1."""
         is_lag = "lag" in self._selection.given.name.split("_")
         return is_lag or any(value < 0 for item in self._selection.series for _, value in item.samples)
 
-    def _join_pods(self, values: str) -> str:
-        if not self._selection.is_joined:
-            return values
-        info = self._select(INFO, self._pinned)
-        pod = self._pod
-        separator = "" if values.endswith("\n") else " "
-        return f"{values}{separator}* on (job, instance) group_left ({pod}) max by (job, instance, {pod}) ({info})"
-
-    def _sum_by_pod(self, values: str) -> str:
-        """Add up each pod's series. Another job that scrapes the same pods only adds copies."""
-        pod = self._pod
-        if self._plan.is_average:
-            return f"avg by ({pod}) ({values})"
-        if self._adds_up_over("job") or list_values(self._selection.series, "job") == [""]:
-            return f"sum by ({pod}) ({self._drop_copies(values)})"
-        labels = ["job", *self._plan.copy_labels]
-        is_relayed = self._plan.is_scraped and self._plan.targets is None and not self._selection.is_joined
-        if is_relayed and not self._adds_up_over("instance"):
-            labels.append("instance")  # During a rollout of their exporter, two of its pods report on each pod.
-        scrape_labels = dict.fromkeys((pod, *map(format_label, labels)))
-        return f"max by ({pod}) (sum by ({', '.join(scrape_labels)}) ({values}))"
-
-    def _adds_up_over(self, label: str) -> bool:
-        """Return whether the series of one pod differ in a label without being copies."""
+    def _list_copy_labels(self) -> list[str]:
+        """Return the labels in which copies of a pod's series differ, or would. A second job only adds copies."""
+        plan = self._plan
+        if plan.is_average:
+            return []
+        # During a rollout of an exporter, two of its pods report on each pod.
+        is_relayed = plan.targets is not None and not plan.targets.are_pods
+        labels = ("job", "instance") if is_relayed else ("job",)
         pods = group_by(self._selection.series, [self._selection.pod_label])
-        return label not in self._plan.copy_labels and any(len(list_values(pod, label)) > 1 for pod in pods)
+        constant = [label for label in labels if all(len(list_values(pod, label)) == 1 for pod in pods)]
+        return [*constant, *plan.copy_labels]
 
     def _drop_copies(self, values: str) -> str:
-        labels = sorted({*self._plan.copy_labels, *self._plan.replica_labels})
-        return f"max without ({', '.join(map(format_label, labels))}) ({values})" if labels else values
+        labels = self._plan.copy_labels
+        return f"max without ({_format_labels(*labels)}) ({values})" if labels else values
 
-    def _select_series(self) -> str:
+    def _get_liveness_name(self) -> str:
+        """Return the series that is 1 while an exporter is scraped and has its backend."""
+        health = self._plan.targets.health if self._plan.targets else ()
+        return next((item.name for item in health if item.healthy_value == 1), "up")
+
+    def _select_series(self, *matchers: Matcher) -> str:
         selection = self._selection
-        pinned = [item for item in self._pinned if not selection.is_joined or item.label == "job"]
-        selector = selection.selector.add(*pinned)
-        if self._pod and not selection.is_joined and not selector.mentions(selection.pod_label):
-            selector = selector.add(Matcher(selection.pod_label, "!=", ""))
-        return self._select(selector.name, selector.matchers)
+        selector = selection.selector.add(*matchers)
+        if self._pod and not selection.is_joined:
+            selector = self._require_pod(selector)
+        return self._format(selector, selection.series)
 
-    def _select_target(self, name: str, *matchers: Matcher) -> str:
-        """Select a series that describes the scrape targets."""
+    def _select_info(self, *matchers: Matcher) -> str:
+        info = self._selection.info
+        assert info is not None  # noqa: S101  # Only a joined selection reads this series.
+        return self._format(self._require_pod(info.selector.add(*matchers)), info.series)
+
+    def _select_pod_liveness(self) -> str:
+        """Select the targets that would export the series under load. A sidecar's target must not vouch for them.
+
+        Workloads share the text of a rate, so it names no job, but asks which jobs export the counter. An idle job may
+        export no gauge at all.
+        """
+        jobs = () if self._plan.is_counter else (match_any("job", list_values(self._selection.series, "job")),)
+        return self._select_pod_target(self._get_liveness_name(), jobs)
+
+    def _select_pod_target(self, name: str, matchers: Iterable[Matcher] = ()) -> str:
+        """Select a series about the scrapes of pods. Its matchers also fit the other workloads of the namespace."""
+        selection = self._selection
+        shared = (item for item in selection.matchers if item.label in selection.target_labels)
+        return self._format(self._require_pod(MetricSelector(name).add(*shared, *matchers)), self._plan.sources)
+
+    def _select_target(self, name: str) -> str:
+        """Select a series about the scrape targets of a total."""
         targets = self._plan.targets
         assert targets is not None  # noqa: S101  # Only a plan with targets has a condition on them.
-        pinned = (item for item in self._pinned if any(matches(item, up.labels) for up in targets.up))
-        return self._select(name, (*targets.matchers, *pinned, *matchers))
+        selector = MetricSelector(name, targets.matchers)
+        if targets.are_pods:
+            selector = selector.add(require_pod_matcher(self._selection))
+        return self._format(selector, self._plan.sources)
 
-    def _select(self, name: str, matchers: Iterable[Matcher]) -> str:
-        return str(MetricSelector(name).add(*(item for item in matchers if item not in self._implied)))
+    def _require_pod(self, selector: MetricSelector) -> MetricSelector:
+        selection = self._selection
+        if self._pins_origin and not selection.namespace_label:
+            return selector.add(require_pod_matcher(selection))
+        if selector.mentions(selection.pod_label):
+            return selector
+        return selector.add(Matcher(selection.pod_label, "!=", ""))
 
-    def _format_window(self, scrapes: int) -> str:
-        return f"[{format_range(scrapes * self._plan.interval_s + get_margin_s(self._plan))}]"
+    def _format(self, selector: MetricSelector, series: Sequence[Series]) -> str:
+        if self._pins_origin:
+            selector = selector.add(*list_origin_matchers(selector, series, self._plan.namespace_labels))
+        written = tuple(item for item in selector.matchers if item not in self._implied)
+        return str(MetricSelector(selector.name, written))
+
+    def _format_intervals(self, count: int) -> str:
+        return format_range(min(count * self._plan.interval_s, _RANGE_MAX_S))

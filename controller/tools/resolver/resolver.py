@@ -4,14 +4,18 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from msgspec.structs import replace
+
 from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.promql.selectors import NAME, Matcher, format_label, format_matchers
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.tools.query_shape import MetricSelector
-from controller.tools.resolver.combination import SeveralPlansError, combine, infer_target_type
+from controller.tools.resolver.combination import combine
 from controller.tools.resolver.definition import DerivedMetric, build_matchers, define
 from controller.tools.resolver.model import (
+    Doubt,
+    DoubtKind,
     Overrides,
     Plan,
     Selection,
@@ -19,14 +23,19 @@ from controller.tools.resolver.model import (
     UnresolvedError,
     WorkloadFacts,
     choose_metric,
-    choose_query,
     list_values,
     match_any,
 )
-from controller.tools.resolver.ownership import INFO, build_mention_pattern, choose_narrowing, select_series
-from controller.tools.resolver.rendering import PlanRenderer
+from controller.tools.resolver.ownership import (
+    INFO,
+    NAMESPACE_LABEL,
+    USUAL_NAMESPACE_LABELS,
+    build_mention_pattern,
+    choose_narrowing,
+    select_series,
+)
 from controller.tools.resolver.samples import ChangeCounts, classify, is_timestamp
-from controller.tools.resolver.scraping import HEALTH_NAMES, add_targets, decide_zero
+from controller.tools.resolver.scraping import HEALTH_NAMES, add_targets
 
 HISTORY_S: Final = 3600
 """The period in which the resolver searches for a series that is absent now."""
@@ -38,6 +47,7 @@ _SERIES_MAX: Final = 300
 _LABELS_MAX: Final = 60
 _SOURCES_MAX: Final = 20
 _HEALTH_NAMES_MAX: Final = 6
+_NAMESPACE_LABELS_MAX: Final = 8
 
 
 class NoSeriesError(UnresolvedError):
@@ -60,6 +70,7 @@ class Resolver:
         self.server = server
         self._cluster_matchers = build_matchers(dict(settings.query_policy.matchers))
         self._now_s: float | None = None
+        self._namespace_labels: list[str] | None = None
 
     @property
     def url(self) -> str:
@@ -111,21 +122,24 @@ class Resolver:
 
     async def resolve(self, workload: WorkloadFacts, selector: MetricSelector, overrides: Overrides) -> DerivedMetric:
         """Derive a metric from a series selector. Raise UnresolvedError if the data does not determine one."""
-        plan = await self.infer(workload, selector)
-        return define(decide_zero(plan, overrides.is_absent_zero), workload, self.settings, overrides)
-
-    async def infer(self, workload: WorkloadFacts, given: MetricSelector, *, is_written: bool = False) -> Plan:
-        """Read the series of a selector and plan their metric. Raise UnresolvedError if the data is ambiguous."""
         # The administrator's matchers say which of several clusters this is. The controller adds them to every query.
-        forced = tuple(item for item in self._cluster_matchers if not is_written or item in given.matchers)
+        plan = await self.infer(workload, selector, self._cluster_matchers)
+        return define(plan, workload, self.settings, overrides)
+
+    async def infer(self, workload: WorkloadFacts, given: MetricSelector, added: Sequence[Matcher] = ()) -> Plan:
+        """Read the series of a selector with the `added` cluster matchers, and return their plan with its doubts.
+
+        Raises:
+            UnresolvedError: The series cannot be read, or cannot be attributed.
+        """
+        forced = tuple(item for item in self._cluster_matchers if item in (*given.matchers, *added))
         series, narrowing, is_sample = await self._read_series(workload, given.add(*forced))
-        if not is_written:
-            _reject_timestamps(given, series)
 
         jobs = (match_any("job", list_values(series, "job")), *forced)
         ups = await self.fetch_optional(str(MetricSelector("up", jobs)))
         infos = await self.fetch_optional(str(MetricSelector(INFO, jobs)))
-        selection = select_series(workload, given, series, ups, infos, is_written=is_written)
+        selection = select_series(workload, given, series, ups, infos)
+        _check_timestamps(selection)
         if is_sample and not selection.pod_label:
             raise UnresolvedError(f"{given} has too many series; add a matcher")
         if narrowing:
@@ -146,14 +160,19 @@ class Resolver:
         kind = classify(given.name, declared, selection.series, history)
 
         ups = await self._read_targets(ups, selection)
-        try:
-            plan = combine(selection, kind, workload, ups)
-        except SeveralPlansError as error:
-            health = await self.read_health(selection.series)
-            plans = (decide_zero(add_targets(item, workload, ups, health), None) for item in error.plans)
-            choices = [choose_query(PlanRenderer(item).render(), infer_target_type(item)) for item in plans]
-            raise UnresolvedError(str(error), choices) from error
-        return add_targets(plan, workload, ups, await self.read_health(selection.series))
+        plan = combine(selection, kind, workload, ups)
+        plan = replace(plan, namespace_labels=await self._list_namespace_labels(selection))
+        return add_targets(plan, ups, await self.read_health(selection.series))
+
+    async def _list_namespace_labels(self, selection: Selection) -> tuple[str, ...]:
+        """Return the labels in which scrape targets have their namespace, beginning with the selection's own."""
+        if self._namespace_labels is None:
+            labels = await self.list_names(Matcher(NAME, "=", "up"), *self._cluster_matchers)
+            # Pod labels can become target labels, and a tenant's must not displace the usual names.
+            labels.sort(key=lambda label: label not in USUAL_NAMESPACE_LABELS)
+            self._namespace_labels = list(filter(NAMESPACE_LABEL.search, labels))[:_NAMESPACE_LABELS_MAX]
+        own = sorted(filter(NAMESPACE_LABEL.search, selection.target_labels))
+        return tuple(dict.fromkeys((*own, self.settings.query_policy.namespace_label, *self._namespace_labels)))
 
     def match_cluster(self, series: Series) -> list[Matcher]:
         """Return the administrator's matchers for this cluster, as far as a series has their labels."""
@@ -224,8 +243,10 @@ def _count_by(label: str, selector: MetricSelector, range_s: int) -> str:
     return f"count by ({format_label(label)}) (last_over_time({selector}[{range_s}s]))"
 
 
-def _reject_timestamps(given: MetricSelector, series: Sequence[Series]) -> None:
-    if is_timestamp(given.name, series):
+def _check_timestamps(selection: Selection) -> None:
+    given = selection.given
+    if is_timestamp(given.name, selection.series):
         counter = MetricSelector(given.name.removesuffix("_created") + "_total", given.matchers)
-        choices = [choose_metric(counter)] if given.name.endswith("_created") else []
-        raise UnresolvedError(f"{given.name} holds a point in time, which does not measure load", choices)
+        choices = (choose_metric(counter),) if given.name.endswith("_created") else ()
+        problem = f"{given.name} holds a point in time, which does not measure load"
+        selection.doubts.insert(0, Doubt(DoubtKind.SERIES, problem, choices))

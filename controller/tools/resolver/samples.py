@@ -72,12 +72,6 @@ def measure_longest_interval_s(series: Iterable[Series]) -> int:
     return max(intervals_s)
 
 
-def measure_jitter_s(series: Iterable[Series], interval_s: int) -> float:
-    """Return the largest deviation of a scrape from its interval, apart from missed scrapes."""
-    gaps_s = (new[0] - old[0] for item in series for old, new in pairwise(item.samples))
-    return max((abs(gap_s - interval_s) for gap_s in _near(gaps_s, interval_s)), default=0)
-
-
 def _near(gaps_s: Iterable[float], usual_s: float) -> list[float]:
     """Return the gaps without a missed scrape. Their jitter cancels out."""
     return [gap_s for gap_s in gaps_s if usual_s / 1.5 <= gap_s <= usual_s * 1.5]

@@ -9,13 +9,14 @@ from msgspec.structs import replace
 
 from controller.metrics.prometheus.promql.selectors import Matcher
 from controller.tools.resolver.model import (
+    Doubt,
+    DoubtKind,
     HealthSeries,
     Plan,
     ScrapeTargets,
     Selection,
     Series,
     UnresolvedError,
-    WorkloadFacts,
     escape,
     get_shared_labels,
     list_values,
@@ -23,7 +24,6 @@ from controller.tools.resolver.model import (
     matches,
 )
 from controller.tools.resolver.ownership import VOLATILE_LABEL, get_scraped_namespace_label
-from controller.tools.resolver.rendering import match_pods
 from controller.tools.resolver.samples import has_gap, has_own_timestamps, measure_longest_interval_s
 
 HEALTH_NAMES: Final = ".+_(up|last_scrape_error)"
@@ -38,19 +38,18 @@ _DELAY_MAX_S: Final = 270
 """Prometheus looks back five minutes."""
 
 
-def add_targets(
-    plan: Plan, workload: WorkloadFacts, ups: Sequence[Series], health: Mapping[str, Sequence[Series]]
-) -> Plan:
-    """Return a plan with its scrape targets. A total that is derived also gets their matchers.
+def is_liveness(name: str) -> bool:
+    """Return whether a series says that a target is scraped, or that it can read its backend."""
+    return name == "up" or bool(re.fullmatch(HEALTH_NAMES, name))
+
+
+def add_targets(plan: Plan, ups: Sequence[Series], health: Mapping[str, Sequence[Series]]) -> Plan:
+    """Return a plan with its scrape targets. A total also gets their matchers.
 
     Args:
         plan: The plan so far.
-        workload: The workload.
         ups: The `up` series of the selected jobs. Those of the selected instances need their recent samples.
         health: The series of those jobs whose names match `HEALTH_NAMES`, by name.
-
-    Raises:
-        UnresolvedError: The exporter dates its samples so far back that a query finds none.
     """
     selection = plan.selection
     sources = {item.source for item in selection.series}
@@ -58,47 +57,31 @@ def add_targets(
     if not own:
         return plan
 
-    plan = replace(plan, is_scraped=True)
     if all(has_own_timestamps(selection.series, up) for up in own):
         _check_delay(selection, own)
         interval_s = max(plan.interval_s, measure_longest_interval_s(selection.series))
         plan = replace(plan, has_own_timestamps=True, interval_s=interval_s)
-        if not plan.is_counter:  # The guard counts only scrapes.
+        if not plan.is_counter and not selection.pod_label:  # The hold counts only scrapes.
             plan = replace(plan, interval_s=measure_longest_interval_s(own) or interval_s)
 
-    if selection.pod_label and not selection.is_written:
-        targets = _find_pod_targets(selection, own)
-    else:
-        targets = _find_exporter(selection, workload, own, ups)
-    if targets is None:
-        return plan
+    targets = _find_targets(plan, own, ups)
     return replace(plan, targets=replace(targets, health=_find_health(selection.given.name, own, health)))
 
 
 def _check_delay(selection: Selection, own: Sequence[Series]) -> None:
     scraped_s = max(up.samples[-1][0] for up in own)
     delay_s = scraped_s - max(item.samples[-1][0] for item in selection.series)
-    if delay_s > _DELAY_MAX_S and not selection.is_written:
-        raise UnresolvedError(
+    if delay_s > _DELAY_MAX_S:
+        problem = (
             f"the exporter dates its samples {delay_s / 60:.0f} minutes back, so a query soon finds none; "
             "turn its timestamps off, or use --query with an offset"
         )
+        selection.doubts.append(Doubt(DoubtKind.SERIES, problem))
 
 
-def _find_pod_targets(selection: Selection, own: Sequence[Series]) -> ScrapeTargets | None:
-    """Return the targets if the pods themselves are scraped. The matchers fit the other workloads of the namespace."""
-    label = selection.pod_label
-    if selection.is_joined or label not in selection.target_labels or not all(up.get(label) for up in own):
-        return None
-    matchers = [item for item in selection.matchers if item.label in selection.target_labels]
-    matchers.append(Matcher(label, "!=", ""))
-    return ScrapeTargets(tuple(matchers), tuple(own))
-
-
-def _find_exporter(
-    selection: Selection, workload: WorkloadFacts, own: Sequence[Series], ups: Sequence[Series]
-) -> ScrapeTargets:
-    """Return the targets of a total, with matchers that also fit the exporter's future pods."""
+def _find_targets(plan: Plan, own: Sequence[Series], ups: Sequence[Series]) -> ScrapeTargets:
+    """Return the targets, with matchers that also fit the exporter's future pods."""
+    selection = plan.selection
     shared = get_shared_labels(own)
     matchers = [match_any("job", list_values(own, "job"))]
     if label := get_scraped_namespace_label(shared):
@@ -106,25 +89,27 @@ def _find_exporter(
     matchers += (
         item for item in selection.matchers if item.label in shared and all(matches(item, up.labels) for up in own)
     )
-    if selection.pod_label in selection.target_labels:
-        matchers.append(match_pods(workload, selection.pod_label))
+    are_pods = selection.pod_label in selection.target_labels and all(up.get(selection.pod_label) for up in own)
+    if are_pods and selection.pod_matcher:
+        matchers.append(selection.pod_matcher)
     elif not selection.owner_label:
         matchers += _identify_program(shared, own)
 
-    found = [up for up in ups if all(matches(item, up.labels) for item in matchers)]
+    places = [match_any(label, list_values(own, label)) for label in plan.namespace_labels]
+    found = [up for up in ups if up in own or all(matches(item, up.labels) for item in (*matchers, *places))]
     for label, value in shared.items():
         narrower = [up for up in found if up.get(label) == value]
         if len(narrower) < len(found) and not VOLATILE_LABEL.search(label):
             matchers.append(Matcher(label, "=", value))
             found = narrower
 
-    if not selection.owner_label and not selection.is_written:
+    if not selection.owner_label:
         _pin_exporter(selection, matchers)
     # Targets without Kubernetes labels may be different programs.
     is_one_program = bool(selection.owner_label) or any(label in shared for label in _APP_LABELS)
     is_one_program |= any(own[0].get(label) for label in _POD_LABELS)
     is_exclusive = is_one_program or len(found) == len(own)
-    return ScrapeTargets(tuple(dict.fromkeys(matchers)), tuple(found), is_exclusive)
+    return ScrapeTargets(tuple(dict.fromkeys(matchers)), tuple(found), is_exclusive, are_pods)
 
 
 def _identify_program(shared: Mapping[str, str], own: Sequence[Series]) -> list[Matcher]:
@@ -143,7 +128,7 @@ def _identify_program(shared: Mapping[str, str], own: Sequence[Series]) -> list[
 
 
 def _pin_exporter(selection: Selection, matchers: Sequence[Matcher]) -> None:
-    """Restrict a total to the guarded targets, so that a neighbor that exports the same name does not count."""
+    """Restrict a total to the targets of its hold, so that a neighbor that exports the same name does not count."""
     for matcher in matchers:
         is_satisfied = all(matches(matcher, item.labels) for item in selection.series)
         if is_satisfied and not selection.selector.mentions(matcher.label):
@@ -176,21 +161,24 @@ def decide_zero(plan: Plan, is_absent_zero: bool | None) -> Plan:  # noqa: FBT00
     selection = plan.selection
     if is_absent_zero is None:
         is_absent_zero = _infer_zero(plan)
-    elif is_absent_zero and plan.targets is None:
+    elif is_absent_zero and not plan.can_show_idle:
         if selection.pod_label:
             problem = "no `up` series lists the pods, so a query cannot give a pod without a series the value 0"
             raise UnresolvedError(problem, [("--absent-as-zero=false",)])
         selection.warnings.append("an absent series reads as 0 even while monitoring fails, because it has no `up`")
     if is_absent_zero and plan.targets is not None:
-        selection.evidence.append("an absent series reads as 0 while its exporter works")
+        source = "a pod" if selection.owner_label else "an exporter"
+        selection.evidence.append(
+            f"assumed: {source} that is scraped without this series has no load; if not, pass --absent-as-zero false"
+        )
     return replace(plan, is_absent_zero=is_absent_zero)
 
 
 def _infer_zero(plan: Plan) -> bool:
     selection = plan.selection
-    targets = plan.targets
-    ups = targets.up if targets and not plan.has_own_timestamps else ()
-    was_absent = any(_has_own_gap(selection, up) for up in ups)
+    targets = plan.targets if plan.can_show_idle else None
+    ups = plan.sources if targets and not plan.has_own_timestamps else []
+    was_absent = any(has_gap(selection.series, up) for up in ups)
     if selection.owner_label and not plan.is_counter:
         if was_absent:
             selection.warnings.append(
@@ -201,7 +189,10 @@ def _infer_zero(plan: Plan) -> bool:
 
     # A counter with labels does not exist until its first event, and many exporters omit an empty queue.
     can_be_absent = was_absent or bool(selection.dimensions)
-    if plan.is_average or not can_be_absent or plan.has_own_timestamps:
+    # A sum needs no zero for idle pods, and a counter that no pod has may have been renamed.
+    is_sum_of_pods = bool(selection.owner_label) and not selection.pod_label
+    needs_zero = can_be_absent and not is_sum_of_pods
+    if plan.is_average or not needs_zero or plan.has_own_timestamps:
         return False
     if targets is None or not targets.is_exclusive:
         if not selection.pod_label:
@@ -220,7 +211,3 @@ def _infer_zero(plan: Plan) -> bool:
             "pass --absent-as-zero=false if it exports an empty queue as 0"
         )
     return not reports_empty
-
-
-def _has_own_gap(selection: Selection, up: Series) -> bool:
-    return any(item.source == up.source for item in selection.series) and has_gap(selection.series, up)

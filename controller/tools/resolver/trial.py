@@ -27,7 +27,10 @@ from controller.metrics.router import MetricsRouter
 from controller.reconciler.fetch import build_query
 from controller.telemetry.monitor import PrometheusMonitor
 from controller.tools.formatting import format_amount
+from controller.tools.holds import is_empty
+from controller.tools.query_shape import QueryShape
 from controller.tools.resolver.definition import DerivedMetric
+from controller.tools.resolver.emptiness import explain_empty
 from controller.tools.resolver.model import UnresolvedError, WorkloadFacts
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.summary import get_values_milli
@@ -44,8 +47,8 @@ class TrialResult(msgspec.Struct, frozen=True):
     Attributes:
         values: The first metric's values by pod. A single value has the key "".
         per_pod: The amount that is compared with the target.
-        proposed: The replicas that the metrics with a value ask for, before `minReplicas` and `maxReplicas`.
-        is_guard_closed: Whether the metric has a guard that has no value now.
+        proposed: The replicas that the metrics with a value ask for, without the hold, `minReplicas` and `maxReplicas`.
+        is_held: Whether the metric's hold blocks a scale-down now.
         errors: The failures of the other metrics.
         pods_missing: The number of pods that a Pods metric has no value for.
     """
@@ -54,7 +57,7 @@ class TrialResult(msgspec.Struct, frozen=True):
     per_pod: float
     replicas: int
     proposed: int
-    is_guard_closed: bool = False
+    is_held: bool = False
     errors: tuple[str, ...] = ()
     pods_missing: int = 0
 
@@ -83,7 +86,7 @@ class TrialRunner:
         self._workload = workload
 
     async def run(self, metric: DerivedMetric, target: str, others: Sequence[Mapping[str, Any]] = ()) -> TrialResult:
-        """Run a metric, its guard and any `others`. Raise UnresolvedError if the metric has no value."""
+        """Run a metric, its hold and any `others`. Raise UnresolvedError if the metric has no value."""
         workload = self._workload
         replicas = workload.scale.replicas
         if not replicas:
@@ -101,20 +104,24 @@ class TrialRunner:
             raise UnresolvedError(f"the scale of {workload.target.name} has no usable pod selector")
         results = evaluation.results
         reading = inputs.observation.readings[0]
-        if isinstance(reading, ReadFailure):
-            raise UnresolvedError(f"the query fails: {reading.message}")
+        for item in inputs.observation.readings[: len(own)]:
+            if isinstance(item, ReadFailure) and not is_empty(item):
+                raise UnresolvedError(f"the query fails: {item.message}")
         if not isinstance(results[0], Proposal):
-            raise NoValueError("the query has no value now")
+            cause = await explain_empty(self._resolver, workload, QueryShape(reading.queries[0].promql))
+            raise NoValueError(f"the query has no value now: {cause.text}")
 
         values = {name: milli / 1000 for name, milli in get_values_milli(reading, autoscaler.metrics[0]).items()}
-        is_divided = not metric.is_per_pod and metric.target_type != "Value"
+        is_divided = not metric.is_per_pod and (metric.is_total or metric.target_type != "Value")
+        holds = results[1 : len(own)]
+        loads = (results[0], *results[len(own) :])
         details = results[0].details
         return TrialResult(
             values,
             sum(values.values()) / (replicas if is_divided else len(values)),
             replicas,
-            max(result.replicas for result in results if isinstance(result, Proposal)),
-            is_guard_closed=bool(metric.guard) and not isinstance(results[1], Proposal),
+            max(result.replicas for result in loads if isinstance(result, Proposal)),
+            is_held=any(not isinstance(result, Proposal) or result.replicas > 0 for result in holds),
             errors=tuple(result.error for result in results[len(own) :] if not isinstance(result, Proposal)),
             pods_missing=len(details.grouping.missing) if isinstance(details, PerPodDetails) else 0,
         )

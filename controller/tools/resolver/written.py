@@ -1,6 +1,7 @@
 """Check a written query against what the resolver infers about its series."""
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import pairwise
 from typing import Final
 
@@ -10,24 +11,25 @@ from msgspec.structs import replace
 from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.promql.queries import parse_query, restrict_to_namespace
 from controller.metrics.prometheus.promql.selectors import format_matchers
-from controller.tools.query_shape import QueryShape, SelectorUse
+from controller.tools.query_shape import VALUE_ON_SUM, QueryShape, SelectorUse
 from controller.tools.resolver.combination import (
+    QUEUE_PART_LABEL,
     UNSHARED_NAME,
     UNSHARED_WARNING,
-    has_parts_across_targets,
     infer_target_type,
 )
 from controller.tools.resolver.definition import (
     DerivedMetric,
-    add_guard,
+    add_total_hold,
     build_matchers,
     build_metric_name,
+    build_renderer,
     explain_value_need,
     get_forced_labels,
-    list_origin_matchers,
 )
 from controller.tools.resolver.model import (
     Choice,
+    DoubtKind,
     Overrides,
     Plan,
     Selection,
@@ -37,15 +39,19 @@ from controller.tools.resolver.model import (
     WorkloadFacts,
     choose_metric,
     choose_query,
+    group_by,
     list_labels,
     list_values,
     list_varying,
 )
-from controller.tools.resolver.rendering import PlanRenderer, format_range, rename_pod_label
+from controller.tools.resolver.ownership import list_origin_matchers
+from controller.tools.resolver.rendering import format_range, rename_pod_label
 from controller.tools.resolver.resolver import NoSeriesError, Resolver
-from controller.tools.resolver.samples import COUNTER_NAME, SCRAPES_PER_WINDOW
+from controller.tools.resolver.samples import COUNTER_NAME, SCRAPES_PER_WINDOW, compare
 
 USES_MAX: Final = 4
+_NO_HOLD: Final = "no hold was added, so incomplete data can cause a scale-down"
+_COMPARED_MAX: Final = 20
 
 
 class QueryCheck(msgspec.Struct):
@@ -94,7 +100,7 @@ def _infer_from_series(shape: QueryShape, plan: Plan) -> TargetType | None:
     if plan.is_average:
         return "Value"
     if selection.owner_label and shape.kind != "series":
-        if not selection.may_be_shared:
+        if not selection.has_doubt(DoubtKind.SHARED_QUEUE):
             return "Value"
         return None if shape.kind == "average" else "AverageValue"
     is_over_copies = set(list_varying(selection.series)) <= set(plan.copy_labels)
@@ -111,18 +117,27 @@ async def check_query(resolver: Resolver, workload: WorkloadFacts, promql: str, 
         check.skipped.append(f"only the first {USES_MAX} selectors were examined")
     for use in uses[:USES_MAX]:
         try:
-            plan = await resolver.infer(workload, use.selector, is_written=True)
+            plan = await resolver.infer(workload, use.selector)
         except UnresolvedError as error:
             check.skipped.append(str(error))
             continue
         check.plans.append((use, plan))
         check.faults += _find_type_faults(check.shape, use, plan)
+        if is_per_pod and _loses_pods(check.shape, use, plan):
+            check.faults.append(f"it drops the label {plan.selection.pod_label}, so every pod gets the part after `or`")
         # Copies cancel out in a ratio, and a quantile over more series can be intended.
         if check.shape.kind != "ratio":
             check.faults += _find_double_counts(use, plan)
             _check_ownership(check, plan, is_per_pod=is_per_pod)
         check.warnings += _find_doubts(use, plan)
     return check
+
+
+def _loses_pods(shape: QueryShape, use: SelectorUse, plan: Plan) -> bool:
+    label = plan.selection.pod_label
+    is_direct = bool(label) and not plan.selection.is_joined and len(shape.main_uses) == 1
+    is_dropped = any(item.drops(label) and item.drops("pod") and item.drops("instance") for item in use.aggregations)
+    return shape.has_fallback and is_direct and is_dropped
 
 
 def _find_type_faults(shape: QueryShape, use: SelectorUse, plan: Plan) -> Iterator[str]:
@@ -147,7 +162,8 @@ def _find_double_counts(use: SelectorUse, plan: Plan) -> Iterator[str]:
     selection = plan.selection
     if copies := [label for label in plan.copy_labels if use.find_merge(label) == "sum"]:
         yield f"it adds up copies of {name} that differ in the label {', '.join(copies)}"
-    if repeated := [label for label in selection.repeated_labels if use.find_merge(label) == "sum"]:
+    doubted = [doubt.labels[0] for doubt in selection.doubts if doubt.kind is DoubtKind.REPEATED_EVENTS]
+    if repeated := [label for label in doubted if use.find_merge(label) == "sum"]:
         yield f"it counts the same events once for each value of {', '.join(repeated)}"
     if use.find_merge("") == "sum":
         yield from (f"it also counts {reason}" for reason in selection.doubled)
@@ -170,27 +186,37 @@ def _check_ownership(check: QueryCheck, plan: Plan, *, is_per_pod: bool) -> None
 
 def _find_doubts(use: SelectorUse, plan: Plan) -> Iterator[str]:
     selection = plan.selection
-    yield from selection.warnings
-    if selection.sharing_doubt and use.find_merge(selection.owner_label) in ("sum", "avg"):
-        yield selection.sharing_doubt
-    if selection.copy_doubt and use.find_merge("instance") == "sum" and not plan.is_counter:
-        yield selection.copy_doubt
-    if _drops_parts(use, plan):
-        yield f"the targets report different values of {use.selector.name}, but only the largest counts; use sum()"
-    if selection.type_doubt and use.reads_value:
-        yield f"{use.selector.name} needs rate() if it is a counter: {selection.type_doubt}"
+    applies = {
+        DoubtKind.OTHER_PODS: True,
+        DoubtKind.SHARED_QUEUE: use.find_merge(selection.owner_label) in ("sum", "avg"),
+        DoubtKind.COPIES: use.find_merge("instance") == "sum" and not plan.is_counter,
+        DoubtKind.TYPE: use.reads_value,
+    }
+    yield from (doubt.text for doubt in selection.doubts if applies.get(doubt.kind))
+    if labels := _find_dropped_parts(use, plan):
+        yield (
+            f"series of {use.selector.name} that differ in {', '.join(labels)} have different values, "
+            "but only the largest counts; if they are parts of the load, use sum()"
+        )
     if use.is_rate and use.range_s < (SCRAPES_PER_WINDOW - 1) * plan.interval_s:
         needed = format_range(SCRAPES_PER_WINDOW * plan.interval_s)
         yield f"a late scrape can empty the range; four scrape intervals are {needed}"
 
 
-def _drops_parts(use: SelectorUse, plan: Plan) -> bool:
-    """Return whether a total treats the series of several exporters as copies, although they differ."""
-    selection = plan.selection
-    is_total = any(item.operation == "sum" for item in use.aggregations[1:])
-    takes_largest = is_total and use.find_merge("instance") == "max"
-    are_parts = has_parts_across_targets(plan) and not selection.copy_doubt
-    return takes_largest and are_parts and not selection.owner_label
+def _find_dropped_parts(use: SelectorUse, plan: Plan) -> list[str]:
+    """Return the labels of series that a maximum treats as copies, although their values differ."""
+    series = plan.selection.series
+    if plan.selection.owner_label or plan.is_average:
+        return []
+    # The longest of several queues or partitions is a deliberate choice.
+    kept = [
+        label for label in list_labels(series) if use.find_merge(label) != "max" or QUEUE_PART_LABEL.fullmatch(label)
+    ]
+    for first, *others in group_by(series, kept)[:_COMPARED_MAX]:
+        for other in others[:_COMPARED_MAX]:
+            if compare(first, other, is_counter=plan.is_counter) == "different":
+                return list_varying([first, other])
+    return []
 
 
 async def define_query(resolver: Resolver, workload: WorkloadFacts, promql: str, overrides: Overrides) -> DerivedMetric:
@@ -214,9 +240,8 @@ async def define_query(resolver: Resolver, workload: WorkloadFacts, promql: str,
         problem = f"the query would give a wrong value: {'; '.join(check.faults)}"
         raise UnresolvedError(problem, _offer_derivation(shape))
 
-    plans = [plan for _, plan in check.plans]
-    guarded_plans = [replace(plan, targets=None) for plan in plans] if is_per_pod else plans
-    value_reason = explain_value_need(guarded_plans, workload.namespace, settings)
+    plans = [_adopt(plan, shape, is_per_pod=is_per_pod) for _, plan in check.plans]
+    value_reason = explain_value_need(plans, workload.namespace, settings, is_per_pod=is_per_pod)
     if not is_local:
         value_reason = f"an annotation can read only series with {format_matchers(build_matchers(forced))}"
         _require_origin(promql, plans)
@@ -224,8 +249,10 @@ async def define_query(resolver: Resolver, workload: WorkloadFacts, promql: str,
     metric = DerivedMetric(
         _name_query(shape, workload),
         rename_pod_label(promql, pod_label) if is_per_pod else promql,
+        workload.target,
         is_per_pod,
         "AverageValue" if is_per_pod else overrides.target_type or check.infer_target_type(),
+        is_total=not is_per_pod and check.infer_target_type() == "AverageValue",
         value_reason=value_reason,
         plans=tuple(plans),
         evidence=tuple(f"it reads {text}" for text in check.describe_series()),
@@ -233,14 +260,36 @@ async def define_query(resolver: Resolver, workload: WorkloadFacts, promql: str,
     )
     if value_reason and is_local:
         metric = replace(metric, query=rename_pod_label(sent, pod_label) if is_per_pod else sent)
-    if not is_per_pod:
-        implied = [] if value_reason else build_matchers(forced)
-        sources = [(plan, PlanRenderer(plan, implied=implied), use.range_s) for use, plan in check.plans]
-        metric = add_guard(metric, sources)
-    if shape.has_unchecked_zero and not metric.guard:
-        problem = "the part after `or` would read as no load while monitoring fails, and no guard can prevent that"
+
+    build = partial(build_renderer, namespace=workload.namespace, settings=settings, is_configured=bool(value_reason))
+    range_s = max(use.range_s for use in shape.main_uses)
+    sources = [(plan, build(plan, range_s=range_s)) for plan in plans if plan.interval_s]
+    if is_per_pod:
+        holds = (renderer.render_pod_hold() for plan, renderer in sources if _can_hold_pods(plan, shape))
+        metric = replace(metric, hold=next(holds, ""))
+    else:
+        metric = add_total_hold(metric, sources, overrides)
+
+    # One complete pod releases the hold of a Pods metric, whatever the other pods read.
+    if shape.has_unchecked_zero and (is_per_pod or not metric.hold):
+        problem = "the part after `or` would read as no load while monitoring fails, and no hold can prevent that"
         raise UnresolvedError(f"{problem}; remove it", _offer_derivation(shape))
+    lacks_explanation = is_per_pod or not sources
+    if not metric.hold and lacks_explanation:
+        return replace(metric, warnings=(*metric.warnings, _NO_HOLD))
     return metric
+
+
+def _adopt(plan: Plan, shape: QueryShape, *, is_per_pod: bool) -> Plan:
+    """Return a plan for the series as the query reads them, without the matchers that the inference would add."""
+    selection = replace(plan.selection, matchers=[], probe_matchers=[], probe_rate_per_s=0)
+    can_read_zero = plan.can_show_idle or not is_per_pod
+    return replace(plan, selection=selection, is_absent_zero=shape.has_fallback and can_read_zero)
+
+
+def _can_hold_pods(plan: Plan, shape: QueryShape) -> bool:
+    """Return whether a plan's samples show that a pod's value is complete. With an offset, they may all be old."""
+    return bool(plan.selection.pod_label) and not shape.has_offset
 
 
 def force_query(
@@ -264,14 +313,18 @@ def force_query(
 
     is_per_pod = shape.is_grouped_by_pod and target_type == "AverageValue"
     reading = "a value for each pod, because it is grouped by pod" if is_per_pod else "one value for the workload"
+    warnings = [_NO_HOLD]
+    if target_type == "Value" and shape.is_sum:
+        warnings.insert(0, f"the query {VALUE_ON_SUM}; use --target-type AverageValue unless more pods lower the value")
     return DerivedMetric(
         _name_query(shape, workload),
         promql,
+        workload.target,
         is_per_pod,
         target_type,
         value_reason=value_reason,
         evidence=(f"the query was not run; it is taken to return {reading}",),
-        warnings=("no guard was added, so incomplete data can cause a scale-down",),
+        warnings=tuple(warnings),
     )
 
 
@@ -301,8 +354,10 @@ def _offer_derivation(shape: QueryShape) -> list[Choice]:
 
 def _require_origin(promql: str, plans: Sequence[Plan]) -> None:
     """Raise UnresolvedError unless a query that the controller does not confine names where its series come from."""
-    written = [replace(plan, selection=replace(plan.selection, matchers=[])) for plan in plans]
-    missing = {tuple(list_origin_matchers(plan)) for plan in written}
+    missing = {
+        tuple(list_origin_matchers(plan.selection.given, plan.selection.series, plan.namespace_labels))
+        for plan in plans
+    }
     if not any(missing):
         return
     matchers = max(missing, key=len)
@@ -330,6 +385,7 @@ def _list_warnings(check: QueryCheck, *, is_per_pod: bool) -> Iterator[str]:
     is_unshared = any(UNSHARED_NAME.search(use.selector.name) and use.reads_value for use in shape.main_uses)
     if shape.kind == "ratio" or is_unshared:
         yield UNSHARED_WARNING
-    has_rate = any(use.is_rate for use in shape.main_uses)
-    if is_per_pod and has_rate and not any(use.counts_scrapes for use in shape.uses):
-        yield "rate() is too low for a moment after a gap in monitoring; --metric derives a query that skips such pods"
+    adds_up_pods = not is_per_pod and shape.is_sum and any(plan.selection.pod_label for _, plan in check.plans)
+    if adds_up_pods:
+        offer = "pass the series as --metric" if _offer_derivation(shape) else "aggregate by pod"
+        yield f"one crashed pod blocks the scale-down of a total; {offer} to get a Pods metric, which it does not block"

@@ -1,6 +1,7 @@
 """Simulate what Prometheus stores for a set-up while monitoring fails or the cluster changes.
 
 Time 0 is the start of the event. Before and after it, the workload has `REPLICAS` pods and a load that needs them all.
+At `FALL_S`, the load falls to what `REPLICAS_AT_END` pods can handle.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from tests.e2e.prometheus.setups import Setup
 
 REPLICAS = 6
+REPLICAS_AT_END = 2
 LOAD = 5.7 * TARGET
 """A value that is 13% too low removes a pod, and one that is 16% too high adds one."""
 
@@ -29,11 +31,15 @@ STEP_S = 5
 """The load and the pods change only at multiples of this time."""
 
 START_S = -180
-END_S = 600
+FALL_S = 540
+END_S = 765
 FAULT_S = 330
 """The duration of a fault. It outlasts both the lookback of Prometheus and the default stabilization window."""
 
 _ROLLOUT_STEP_S = 20
+_SURGE_S = 40
+"""Long enough for two scrapes of the new pods. Before that, no query has a rate for them."""
+
 _SIDECAR_JOB = "sidecars"
 _SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz"
 Key = frozenset[tuple[str, str]]
@@ -48,6 +54,10 @@ class Event:
         hides: The targets that leave discovery: `all`, `one` or none.
         has_sidecars: Whether the pods get a second target at `START_S`, which stays in discovery.
         exporter: `rollout` replaces each pod of the exporter for good, and `replica` adds one for good.
+        surges: Whether all pods are replaced at once for good, with a surge of 100%.
+        lacks_series: The pods that are scraped without the series: `all`, the `new` ones for good, or none.
+        is_uneven: Whether one pod has half of the load at all times.
+        has_twin: Whether a pod of another workload exports the series in the same job at all times.
         load_factor: The load, relative to the usual one.
         interval_s: The scrape interval from time 0 on.
     """
@@ -57,15 +67,22 @@ class Event:
     hides: str = ""
     has_sidecars: bool = False
     is_one_down: bool = False
+    are_all_down: bool = False
     is_backend_down: bool = False
     exporter: str = ""
     is_rolled_out: bool = False
+    surges: bool = False
+    lacks_series: str = ""
+    is_uneven: bool = False
+    has_twin: bool = False
     load_factor: float = 1
     has_neighbor: bool = False
     interval_s: int = INTERVAL_S
     moves_namespace: bool = False
 
     def get_load(self, at_s: float) -> float:
+        if at_s >= FALL_S:
+            return LOAD * REPLICAS_AT_END / REPLICAS
         return LOAD * (self.load_factor if 0 <= at_s < FAULT_S else 1)
 
 
@@ -86,6 +103,13 @@ EVENTS = {
     "workload rollout": Event(is_rolled_out=True),
     "load stops": Event(load_factor=0),
     "neighbor": Event(has_neighbor=True),
+    "load doubles": Event(load_factor=2),
+    "rollout with full surge": Event(surges=True),
+    "long outage with uneven load": Event(outage_s=FAULT_S, is_uneven=True),
+    "all targets leave with uneven load": Event(hides="all", is_uneven=True),
+    "all targets down beside a twin": Event(are_all_down=True, is_uneven=True, has_twin=True),
+    "series dropped beside a twin": Event(lacks_series="all", has_twin=True),
+    "series renamed beside a twin": Event(lacks_series="new", surges=True, has_twin=True),
     "longer interval": Event(interval_s=60),
     "other namespace": Event(moves_namespace=True),
 }
@@ -98,6 +122,8 @@ def list_members(setup: Setup, event: Event, at_s: float) -> list[Member]:
         started = min(REPLICAS, int(at_s // _ROLLOUT_STEP_S) + 1)
         stopped = min(REPLICAS, int((at_s + _ROLLOUT_STEP_S / 2) // _ROLLOUT_STEP_S))
         indexes = range(stopped, REPLICAS + started)
+    if event.surges and at_s >= 0:
+        indexes = range(0 if at_s < _SURGE_S else REPLICAS, 2 * REPLICAS)
     indexes = list(indexes)
     subnet = zlib.crc32(setup.name.encode()) % 62_500
     members = []
@@ -105,6 +131,8 @@ def list_members(setup: Setup, event: Event, at_s: float) -> list[Member]:
         suffix = index if setup.kind == "StatefulSet" else f"7d9f8b6c55-x2k{_SUFFIX_LETTERS[index] * 2}"
         address = f"10.{subnet // 250}.{subnet % 250}.{index + 10}"
         load = event.get_load(at_s) / len(indexes)
+        if event.is_uneven:
+            load = event.get_load(at_s) * (0.1 if index else 0.5)
         members.append(Member(setup.namespace, setup.workload, f"{setup.workload}-{suffix}", address, load))
     return members
 
@@ -188,6 +216,7 @@ class Simulation:
         is_hidden = (is_faulty and event.hides == "all") or (is_first and event.hides == "one")
         is_hidden &= ("job", _SIDECAR_JOB) not in target
         is_down = is_first and event.is_one_down
+        is_down |= is_faulty and event.are_all_down and target in self._sources
         has_lost_backend = is_faulty and event.is_backend_down and bool(self._setup.health)
 
         samples: dict[Key, float] = {}
@@ -213,7 +242,7 @@ class Simulation:
 
     def _list_exports(self, members: Sequence[Member], at_s: int) -> Iterator[Export]:
         event = self._event
-        for item in self._setup.export(members):
+        for item in self._export_workloads(members, at_s):
             if at_s < 0 or not event.exporter or _freeze(item.target) not in self._exporters:
                 yield item
                 continue
@@ -228,6 +257,22 @@ class Simulation:
             yield Export(target | {"namespace": member.namespace, "pod": member.name}, {}, 1, "envoy_live")
         if event.has_neighbor and at_s >= 0:
             yield from self._list_neighbors()
+
+    def _export_workloads(self, members: Sequence[Member], at_s: int) -> Iterator[Export]:
+        event = self._event
+        silent: Sequence[Member] = ()
+        if event.lacks_series == "all" and 0 <= at_s < FAULT_S:
+            silent = members
+        elif event.lacks_series == "new":
+            silent = [member for member in members if member.name not in self._pods]
+        marks = [text for member in silent for text in (member.name, member.address)]
+        for item in self._setup.export(members):
+            is_renamed = not item.name and _mentions(item, marks)
+            yield item._replace(name="renamed") if is_renamed else item
+
+        if event.has_twin:
+            twin = Member(self._setup.namespace, "twin", "twin-0", "10.250.0.3", TARGET)
+            yield from (item for item in self._setup.export([twin]) if _mentions(item, [twin.name]))
 
     def _list_neighbors(self) -> Iterator[Export]:
         """Yield the same series from another job: once with the label `pod`, and once without it."""
@@ -250,6 +295,11 @@ class Simulation:
             key = _freeze(item.target | labels | {"__name__": item.name or self._setup.series})
             targets[_freeze(item.target)][key] = item.load, self._setup.is_counter and not item.name
         return dict(targets)
+
+
+def _mentions(item: Export, texts: Sequence[str]) -> bool:
+    values = " ".join((*item.target.values(), *item.labels.values()))
+    return any(text in values for text in texts)
 
 
 def _replace_pod(target: Labels) -> Labels:

@@ -55,11 +55,11 @@ def list_breakages(query: str, metric: dict[str, Any], series: str) -> Iterator[
     for name, (pattern, replacement) in edits.items():
         if (broken := re.sub(pattern, replacement, query, count=1).replace("{,", "{")) != query:
             yield name, broken, metric
-    if metric["type"] == "External" and "rate(" in query:
+    if metric["type"] == "Object" and "rate(" in query:
         target = {"type": "Value", "value": str(TARGET)}
-        yield "total with a Value target", query, metric | {"external": metric["external"] | {"target": target}}
+        yield "total with a Value target", query, metric | {"object": metric["object"] | {"target": target}}
     if metric["type"] == "Pods":
-        yield "aggregated by another label", re.sub(r"sum by \((\w+), job", "sum by (job", query), metric
+        yield "aggregated by another label", re.sub(r"sum by \(\w+(, job)?", "sum by (job", query), metric
 
 
 def _list_overrides(scene: Scene) -> list[str]:
@@ -150,7 +150,7 @@ class Run:
             for scene in scenes:
                 status = (await self._plane.admin.get(autoscalers.path(scene.namespace, "web"))).get("status", {})
                 entry = (status.get("currentMetrics") or [{}])[0]
-                current = (entry.get("pods") or entry.get("external") or {}).get("current", {})
+                current = (entry.get("pods") or entry.get("object") or {}).get("current", {})
                 total = quantity.milli(current.get("averageValue", "0")) / 1000 * scene.replicas
                 counts = {status.get("currentReplicas"), status.get("desiredReplicas"), len(scene.pods)}
                 if counts != {scene.replicas} or abs(total / scene.load - 1) > 0.06:
@@ -172,12 +172,12 @@ class Run:
         """Break a scene's HPA or chart value in one way, and return its description."""
         path = autoscalers.path(scene.namespace, "web")
         hpa = await self._plane.admin.get(path)
-        metric, *guards = hpa["spec"]["metrics"]
+        metric, *holds = hpa["spec"]["metrics"]
         name = metric[metric["type"].lower()]["metric"]["name"]
         annotation = hpa["metadata"].get("annotations", {}).get(ANNOTATION)
         queries = yaml.safe_load(annotation) if annotation else self._queries[scene.namespace]
         kind, queries[name], metric = rng.choice(list(list_breakages(queries[name], metric, scene.name)))
-        patch: dict[str, Any] = {"spec": {"metrics": [metric, *guards]}}
+        patch: dict[str, Any] = {"spec": {"metrics": [metric, *holds]}}
         if annotation:
             patch["metadata"] = {"annotations": {ANNOTATION: json.dumps(queries)}}
         await self._plane.admin.patch(path, patch)
@@ -200,7 +200,7 @@ class Run:
 
 
 async def restart_prometheus(prometheus: Prometheus) -> None:
-    """Stop Prometheus for longer than the stabilization window, and wait until every guard can have opened."""
+    """Stop Prometheus for longer than the stabilization window, and wait until every hold can have ended."""
     await prometheus.process.stop()
     await asyncio.sleep(_OUTAGE_S)
     await prometheus.start_process()

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 import shlex
 from typing import TYPE_CHECKING
+
+import yaml
 
 from tests.support.cli import Result, run_cli
 
@@ -15,9 +16,10 @@ if TYPE_CHECKING:
 
 Queries = dict[str, dict[str, str]]
 _ATTEMPTS_MAX = 12
-_ANSWER = re.compile(r"^  (--metric .*\"orders\".*|--target-type AverageValue|--query .*max without.*)$", re.MULTILINE)
+_ANSWER = re.compile(r"^  (--metric .*\"orders\".*|--target-type AverageValue|--query .*max.*)$", re.MULTILINE)
 """The choices that only the user can make in these tests."""
 
+_VALUES = re.compile(r"^prometheus:\n(?: .*\n)+", re.MULTILINE)
 _TRANSIENT = re.compile("try again|has no value now")
 
 
@@ -30,7 +32,7 @@ def read_fix(snippet: str) -> list[str]:
 
 
 async def run_create(arguments: Sequence[str], flags: Sequence[str], queries: Queries) -> Result:
-    """Run `create` and answer its questions. Add the values of any printed Helm command to `queries`."""
+    """Run `create` and answer its questions. Add the values of any printed snippet to `queries`."""
     current = list(arguments)
     for _ in range(_ATTEMPTS_MAX):
         result = await asyncio.to_thread(run_cli, *current, *flags)
@@ -45,12 +47,11 @@ async def run_create(arguments: Sequence[str], flags: Sequence[str], queries: Qu
         else:
             break
 
-    for command in re.findall(r"^  (helm upgrade .*)$", result.output, re.MULTILINE):
-        for word in shlex.split(command):
-            if value := re.fullmatch(r"prometheus\.queries\.([-\w]+)\.(\w+)=(.*)", word):
-                queries.setdefault(value[1], {})[value[2]] = json.loads(value[3])
+    for snippet in _VALUES.findall(result.output):
+        for namespace, added in yaml.safe_load(snippet)["prometheus"]["queries"].items():
+            queries.setdefault(namespace, {}).update(added)
     return result
 
 
 def needs_administrator(result: Result) -> bool:
-    return "  helm upgrade " in result.output
+    return bool(_VALUES.search(result.output))

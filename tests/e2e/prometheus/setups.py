@@ -220,7 +220,7 @@ def _generate_setup(layout: str, *, is_counter: bool) -> Setup:
         series,
         is_counter,
         export,
-        answer="max without",
+        answer="max",
         is_shared_out=layout in ("ingress", "traefik"),
         omits_idle="queue" in layout,
     )

@@ -1,7 +1,7 @@
 """Derive a metric for every set-up, and evaluate it through every event on a real Prometheus.
 
-The series are written in advance, so nothing depends on the machine's speed. The algorithm runs without a stabilization
-window, which would hide short faults.
+The series are written in advance, so nothing depends on the machine's speed. The algorithm runs with the shortest
+stabilization window that a hold allows, because a longer one would hide faults.
 """
 
 from __future__ import annotations
@@ -9,7 +9,10 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import functools
+import itertools
+import math
 import os
+import re
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -20,11 +23,12 @@ from msgspec.structs import replace
 
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncInputs
+from controller.algorithm.result import Proposal
 from controller.api.codec.autoscalers import parse_spec
-from controller.api.observed import Observation, ReadFailure, Readiness
-from controller.api.spec import Autoscaler, Reference
+from controller.api.observed import ObjectReading, Observation, ReadFailure, Readiness, Reading
+from controller.api.spec import Autoscaler, Reference, Settings
 from controller.metrics.options import ServerSettings, SourceSettings
-from controller.metrics.prometheus.promql.queries import parse_query
+from controller.metrics.prometheus.promql.queries import parse_query, restrict_to_namespace
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.tools.resolver.candidates import choose_rows, rank_series
 from controller.tools.resolver.create import CreateRequest, define_metric, run_checked
@@ -33,13 +37,17 @@ from controller.tools.resolver.model import Overrides, UnresolvedError, Workload
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.resolver.trial import TrialRunner
 from controller.util.clock import SystemClock
+from controller.util.timestamps import NANOSECONDS, Now
 from tests.e2e.prometheus import remote_write
 from tests.e2e.prometheus.events import (
     END_S,
     EVENTS,
+    FALL_S,
     FAULT_S,
+    INTERVAL_S,
     LOAD,
     REPLICAS,
+    REPLICAS_AT_END,
     STEP_S,
     Event,
     Key,
@@ -63,12 +71,28 @@ if TYPE_CHECKING:
 
 CAPTURES = load_captures()
 SETUPS = {setup.name: setup for setup in (*CAPTURES, *generate_setups())}
-SAMPLE = ("micrometer", "otlp-exponential", "redis", "ingress-counter", "addresses-gauge", "per-node-counter")
+SAMPLE = (
+    "micrometer",
+    "otlp-exponential",
+    "redis",
+    "ingress-counter",
+    "addresses-gauge",
+    "per-node-counter",
+    "operator-gauge",
+    "opentelemetry-gauge",
+    "gunicorn-service-annotation",
+    "rabbitmq-per-object",
+)
 """The set-ups for `make e2e`. `make e2e-long` sets ALL_SETUPS."""
 
-DELAY_MAX_S = 135
-"""The documented delay of a change at a scrape interval of 15 seconds."""
+ROUTINE = [event for name, event in EVENTS.items() if re.match("steady|exporter|.*rollout|load doubles|neighbor", name)]
+"""The events in which no metric may fail, because that causes a Warning event."""
 
+WINDOW_S = 4 * INTERVAL_S
+DELAY_MAX_S = 10 * INTERVAL_S
+"""The longest delay of a scale-down: a range, the window, a scrape and a sync."""
+
+_SYNC_PERIOD_S = 15
 _CACHE_LIFETIME_S = 5
 _SLOW_SCRAPE_S = 5
 _FIRST_SYNC_S = -30
@@ -77,11 +101,16 @@ _WORLD = "world"
 
 
 class Sync(NamedTuple):
-    """The count that the metrics ask for at a time, or None if the sync fails, and whether any metric failed."""
+    """A sync of a workload with `REPLICAS` replicas.
+
+    Attributes:
+        replicas: The stabilized count, or None if the sync fails.
+        proposals: The counts that the metric and any hold ask for, or None for one that fails.
+    """
 
     at_s: int
     replicas: int | None
-    has_failure: bool
+    proposals: tuple[int | None, ...]
 
 
 @dataclasses.dataclass
@@ -103,11 +132,12 @@ class Bench:
         policy = replace(settings.query_policy, matchers=((_WORLD, world),) if world else ())
         return Resolver(replace(settings, query_policy=policy), self.server)
 
-    async def create(self, setup: Setup) -> tuple[DerivedMetric, int]:
+    async def create(self, setup: Setup, overrides: Overrides | None = None) -> tuple[DerivedMetric, int]:
         """Return the metric that `create` derives, and the number of questions that it asks."""
         workload = build_workload(setup, Event(), 0)
         resolver = self.open_resolver(self.created_s)
         request = CreateRequest(selector=setup.metric if "." not in setup.series else f'{{"{setup.metric}"}}')
+        request = replace(request, overrides=overrides or Overrides())
         for questions in range(3):
             try:
                 metric = await define_metric(resolver, workload, request)
@@ -115,7 +145,7 @@ class Bench:
             except UnresolvedError as error:
                 request = answer(request, error, setup)
                 continue
-            assert (trial.proposed, trial.is_guard_closed) == (REPLICAS, False), (setup.name, metric)
+            assert (trial.proposed, trial.is_held) == (REPLICAS, False), (setup.name, metric)
             assert trial.per_pod == pytest.approx(LOAD / REPLICAS, rel=0.02), (setup.name, metric.query)
             return metric, questions
         raise AssertionError(f"{setup.name}: too many questions")
@@ -144,50 +174,52 @@ class Bench:
         return values
 
     async def run(self, setup: Setup, metric: DerivedMetric, event: Event, world: str) -> list[Sync]:
-        """Return every possible sync. Through the served APIs, a total can be older than its guard."""
+        """Return the syncs for each phase of the period. Through the served APIs, a value can be older than a hold."""
         forced = {_WORLD: world}
         if not metric.value_reason:
             forced["namespace"] = "moved" if event.moves_namespace else setup.namespace
         elif event.moves_namespace:  # Only the HPAs of one namespace can read a chart value.
             forced[_WORLD] = "none"
-        values = await self.evaluate(metric.query, forced)
-        guards = await self.evaluate(metric.guard, forced) if metric.guard else None
+        results = [await self.evaluate(query, forced) for query in metric.queries.values()]
+        spec = parse_spec({"scaleTargetRef": {}, "maxReplicas": 1000, "metrics": metric.build_metrics(str(TARGET))})
+        # A documented limit: a new pod's average starts from zero, so a rolling update lowers a gauge until it ends.
+        is_rolled_gauge = event.is_rolled_out and metric.is_per_pod and not setup.is_counter
+        window_s = 2 * WINDOW_S if is_rolled_gauge else WINDOW_S
+        hpa = Autoscaler("shop", "web", spec, Settings(downscale_stabilization_ns=window_s * NANOSECONDS))
 
         syncs = []
-        for at_s in range(_FIRST_SYNC_S, END_S, STEP_S):
-            for read_s in (at_s, at_s - _CACHE_LIFETIME_S) if guards is not None else (at_s,):
-                if 0 <= at_s < event.outage_s or 0 <= read_s < event.outage_s:
+        for phase_s, age_s in itertools.product(range(0, _SYNC_PERIOD_S, STEP_S), (0, _CACHE_LIFETIME_S)):
+            history = History(recommendations=())
+            for at_s in range(_FIRST_SYNC_S + phase_s, END_S, _SYNC_PERIOD_S):
+                times_s = (at_s - age_s, at_s)
+                if any(0 <= read_s < event.outage_s for read_s in times_s):
                     continue
                 pods = [member.name for member in list_members(setup, event, at_s)]
-                found = values.get(read_s, {})
-                amounts = (
-                    [found.get(pod) for pod in pods] if metric.is_per_pod else [sum(found.values()) if found else None]
+                values = [result.get(read_s, {}) for result, read_s in zip(results, times_s, strict=False)]
+                readings = tuple(read(found, pods, is_per_pod=metric.is_per_pod) for found in values)
+                sync, history = decide(
+                    hpa, Observation(b.scale(REPLICAS), pods=_build_pods(len(pods)), readings=readings), history, at_s
                 )
-                rounded = tuple(None if amount is None else round(amount * 10) * 100 for amount in amounts)
-                is_open = None if guards is None else at_s in guards
-                syncs.append(Sync(at_s, *decide(rounded, is_guard_open=is_open, is_per_pod=metric.is_per_pod)))
-        return syncs
+                syncs.append(sync)
+        return sorted(syncs, key=lambda sync: sync.at_s)
 
 
-@functools.cache
-def decide(
-    values_milli: tuple[int | None, ...], *, is_guard_open: bool | None, is_per_pod: bool
-) -> tuple[int | None, bool]:
-    """Return what the algorithm asks for, and whether a metric failed. `is_guard_open` is None without a guard."""
-    metric = DerivedMetric("load", "", is_per_pod, guard="" if is_guard_open is None else "guard")
-    spec = parse_spec({"scaleTargetRef": {}, "maxReplicas": 1000, "metrics": metric.build_metrics(str(TARGET))})
-    pods = b.pods(len(values_milli) if is_per_pod else REPLICAS)
-    missing = ReadFailure("no value")
-    present = [value for value in values_milli if value is not None]
-    reading = b.samples(*values_milli) if is_per_pod else b.series(*present)
-    readings = [reading if present else missing]
-    if is_guard_open is not None:
-        readings.append(b.series(0) if is_guard_open else missing)
-    observation = Observation(b.scale(REPLICAS), pods=pods, readings=tuple(readings))
-    inputs = SyncInputs(Autoscaler("shop", "web", spec), observation, History(recommendations=()), b.now())
-    evaluation = inputs.decide().evaluation
-    assert evaluation is not None
-    return evaluation.replicas, missing in readings
+_build_pods = functools.cache(b.pods)
+
+
+def read(values: Mapping[str, float], pods: Sequence[str], *, is_per_pod: bool) -> Reading:
+    milli = {name: round(value * 1000) for name, value in values.items()}
+    if is_per_pod:
+        return b.samples(*map(milli.get, pods))
+    return ObjectReading(milli[""]) if milli else ReadFailure("no value")
+
+
+def decide(hpa: Autoscaler, observation: Observation, history: History, at_s: int) -> tuple[Sync, History]:
+    now_ns = b.now().wall_ns + at_s * NANOSECONDS
+    decision = SyncInputs(hpa, observation, history, Now(now_ns, now_ns)).decide()
+    assert decision.evaluation is not None
+    proposals = tuple(item.replicas if isinstance(item, Proposal) else None for item in decision.evaluation.results)
+    return Sync(at_s, decision.desired, proposals), decision.history
 
 
 def build_workload(setup: Setup, event: Event, at_s: int) -> WorkloadFacts:
@@ -284,26 +316,34 @@ async def get_metric(bench: Bench, name: str) -> DerivedMetric:
     return bench.metrics[name][0]
 
 
-def find_faults(event: Event, syncs: list[Sync], *, can_scale_up: bool = True) -> list[str]:
-    """Compare the syncs with the count that the load needs."""
+def find_faults(event: Event, syncs: list[Sync], *, can_scale_up: bool = True, is_permanent: bool = False) -> list[str]:
+    """Compare the syncs with the count that the load needs. After a permanent fault, the count may stay."""
     faults = []
-    needed = {0: 0, 1: REPLICAS}.get(int(event.load_factor), round(LOAD * event.load_factor / TARGET))
+    needed = max(1, math.ceil(LOAD * event.load_factor / TARGET))
     for sync in syncs:
-        is_changed = 0 <= sync.at_s < FAULT_S + DELAY_MAX_S
-        allowed = sorted((REPLICAS, needed if is_changed else REPLICAS))
-        if sync.replicas is not None and not allowed[0] <= sync.replicas <= allowed[1] * 1.05:
-            faults.append(f"asks for {sync.replicas} at {sync.at_s}s")
+        allowed = [REPLICAS]
+        if 0 <= sync.at_s < FAULT_S + DELAY_MAX_S:
+            allowed.append(needed)
+        if sync.at_s >= FALL_S:
+            allowed.append(REPLICAS_AT_END)
+        if sync.replicas is not None and not min(allowed) <= sync.replicas <= max(allowed):
+            faults.append(f"scales to {sync.replicas} at {sync.at_s}s")
+        if any(held and held > REPLICAS for held in sync.proposals[1:]):
+            faults.append(f"the hold adds a replica at {sync.at_s}s")
 
-    settled = [sync.replicas for sync in syncs if DELAY_MAX_S <= sync.at_s < FAULT_S]
-    if needed < REPLICAS and set(settled) != {needed}:
-        faults.append(f"does not follow the load down: {set(settled)}")
+    settled = {sync.replicas for sync in syncs if DELAY_MAX_S <= sync.at_s < FAULT_S}
+    if needed < REPLICAS and settled != {needed}:
+        faults.append(f"does not follow the load down: {settled}")
     if needed > REPLICAS and can_scale_up and not all(replicas and replicas > REPLICAS for replicas in settled):
-        faults.append(f"does not follow the load up: {set(settled)}")
+        faults.append(f"does not follow the load up: {settled}")
+    if is_permanent:
+        return faults[:3]
 
-    is_permanent = event.moves_namespace or event.interval_s != Event().interval_s
-    healthy = [sync for sync in syncs if event == Event() or sync.at_s >= FAULT_S + DELAY_MAX_S]
-    if not is_permanent:
-        faults += (f"fails at {sync.at_s}s" for sync in healthy if sync.has_failure or sync.replicas != REPLICAS)
+    at_end = {sync.replicas for sync in syncs if sync.at_s >= END_S - _SYNC_PERIOD_S}
+    if at_end != {REPLICAS_AT_END}:
+        faults.append(f"is stuck at {at_end}")
+    healthy = [sync for sync in syncs if event in ROUTINE or sync.at_s >= FAULT_S + DELAY_MAX_S]
+    faults += (f"fails at {sync.at_s}s" for sync in healthy if None in sync.proposals)
     return faults[:3]
 
 
@@ -324,14 +364,10 @@ async def test_no_event_moves_the_replicas_away_from_the_right_count(bench: Benc
         world = f"{name}/{event_name}"
         simulation = await bench.store(setup, event, world)
         syncs = await bench.run(setup, metric, event, world)
-        is_own_gauge = not setup.is_counter and any(plan.selection.owner_label for plan in metric.plans)
-        if event.is_rolled_out and is_own_gauge:
-            # No query can help this pair: the pods' samples are from different moments, with different pod counts.
-            during = [sync for sync in syncs if 0 <= sync.at_s < DELAY_MAX_S]
-            assert {sync.replicas for sync in during} <= {None, REPLICAS - 1, REPLICAS, REPLICAS + 1}
-            assert any("a rollout can be off by one replica" in text for text in metric.evidence)
-            syncs = [sync for sync in syncs if sync not in during]
-        found = find_faults(event, syncs, can_scale_up=simulation.source_count > 1)
+        is_permanent = event.moves_namespace or event.interval_s != INTERVAL_S or event.lacks_series == "new"
+        found = find_faults(
+            event, syncs, can_scale_up=simulation.source_count > 1 or not event.is_one_down, is_permanent=is_permanent
+        )
         if limit := get_limit(setup, metric, event, simulation):
             at_s = FAULT_S - STEP_S
             resolver = bench.open_resolver(bench.event_s + at_s, world)
@@ -339,11 +375,11 @@ async def test_no_event_moves_the_replicas_away_from_the_right_count(bench: Benc
             found = [] if any(limit in item.text for item in review.findings) else [f"doctor says {review}"]
         if found:
             faults[event_name] = found
-    assert not faults, (metric.query, metric.guard)
+    assert not faults, f"{faults} {metric.queries}"
 
 
 @pytest.mark.parametrize("event_name", ["long outage", "all targets leave"])
-async def test_idle_pods_never_return_before_the_busy_pod(bench: Bench, event_name: str) -> None:
+async def test_idle_pods_that_return_before_the_busy_pod_cause_no_scale_down(bench: Bench, event_name: str) -> None:
     """These faults outlast the stabilization window, so that the first value afterwards decides alone."""
     setup = SETUPS["operator-counter"]
     event = EVENTS[event_name]
@@ -360,22 +396,26 @@ async def test_idle_pods_never_return_before_the_busy_pod(bench: Bench, event_na
         world = f"uneven/{event_name}/{busy}"
         await bench.store(uneven, event, world)
         syncs = await bench.run(uneven, metric, event, world)
-        assert {sync.replicas for sync in syncs if sync.at_s >= DELAY_MAX_S} == {None, REPLICAS}, busy
-        assert syncs[-1].replicas == REPLICAS
+        assert find_faults(event, syncs) == [], busy
 
 
 @pytest.mark.parametrize("name", ["operator-counter", "ingress-counter", "opentelemetry-counter", "queue-gauge"])
-async def test_slow_scrapes_change_no_value(bench: Bench, name: str) -> None:
-    """A sample has the time at which its scrape began, and is not visible until the scrape ends."""
+async def test_slow_scrapes_cause_no_hold(bench: Bench, name: str) -> None:
+    """A sample has the time at which its scrape began, and is not visible until the scrape ends.
+
+    A rate can then lack its newest sample for a moment, which the stabilization window bridges.
+    """
     metric = await get_metric(bench, name)
+    totals = []
     for at_s in (0, 5, 10):
         world = f"slow/{name}/{at_s}"
         await bench.store(SETUPS[name], Event(), world, until_s=at_s - _SLOW_SCRAPE_S)
         forced = {_WORLD: world} | ({} if metric.value_reason else {"namespace": name})
         values = (await bench.evaluate(metric.query, forced))[at_s]
         own = [value for pod, value in values.items() if not pod.startswith("web-admin")]
-        assert sum(own) == pytest.approx(LOAD, rel=0.02)
-        assert not metric.guard or at_s in await bench.evaluate(metric.guard, forced)
+        totals.append(sum(own))
+        assert max((await bench.evaluate(metric.hold, forced))[at_s].values()) <= 0
+    assert 0.9 * LOAD < max(totals) < 1.02 * LOAD
 
 
 @pytest.mark.parametrize("name", SETUPS)
@@ -399,6 +439,10 @@ async def test_doctor_reports_nothing_about_a_created_hpa(bench: Bench, name: st
         ("django", "longer interval", "prometheus-no-data", "one every 60s"),
         ("traefik", "longer interval", "prometheus-no-data", "one every 60s"),
         ("postgres", "longer interval", "prometheus-no-data", "one every 60s"),
+        ("django", "all targets down beside a twin", "prometheus-target-down", "cannot scrape admin-"),
+        ("django", "series dropped beside a twin", "prometheus-no-data", "no pod of the workload has"),
+        ("otlp", "longer interval", "prometheus-no-data", "one every 60s"),
+        ("operator-gauge", "longer interval", "prometheus-no-data", "one every 60s"),
         ("postgres", "exporter rollout", "", ""),
         ("postgres", "exporter replica", "", ""),
         ("traefik", "exporter rollout", "", ""),
@@ -411,10 +455,120 @@ async def test_doctor_names_the_fault(bench: Bench, name: str, event_name: str, 
     metric = await get_metric(bench, name)
     world = f"doctor/{name}/{event_name}"
     await bench.store(setup, event, world)
-    at_s = END_S - STEP_S if event_name == "longer interval" else FAULT_S - STEP_S
+    at_s = FALL_S if event_name == "longer interval" else FAULT_S - STEP_S
     resolver = bench.open_resolver(bench.event_s + at_s, world)
     review = await review_metric(resolver, bench.client, build_workload(setup, event, at_s), metric)
     assert [(item.code, text in item.text) for item in review.findings] == ([(code, True)] if code else []), review
+
+
+@pytest.mark.parametrize("name", ["django", "traefik", "postgres", "gunicorn-service-annotation"])
+@pytest.mark.parametrize("event_name", ["restart of a minute", "exporter rollout", "rollout with full surge"])
+async def test_doctor_reports_no_hold_that_ends_by_itself(bench: Bench, name: str, event_name: str) -> None:
+    metric = await get_metric(bench, name)
+    world = f"passing/{name}/{event_name}"
+    await bench.store(SETUPS[name], EVENTS[event_name], world)
+    for at_s in (95, 115):
+        resolver = bench.open_resolver(bench.event_s + at_s, world)
+        review = await review_metric(
+            resolver, bench.client, build_workload(SETUPS[name], EVENTS[event_name], at_s), metric
+        )
+        assert review.findings == [], at_s
+
+
+async def test_doctor_names_the_crashed_pod_that_holds_a_total(bench: Bench) -> None:
+    setup = SETUPS["addresses-counter"]
+    metric = await get_metric(bench, setup.name)
+    await bench.store(setup, EVENTS["one target down"], "crashed")
+    workload = build_workload(setup, Event(), 0)
+    crashed = replace(workload.pods[0], ready=Readiness("False", 0))
+    workload = replace(workload, pods=(crashed, *workload.pods[1:]))
+
+    review = await review_metric(bench.open_resolver(bench.event_s + 320, "crashed"), bench.client, workload, metric)
+
+    [finding] = review.findings
+    assert f"{crashed.name} is not ready" in finding.text
+    assert "lasted for at least 5 min" in finding.text
+    assert finding.remedy == "fix or delete the pod"
+
+
+@pytest.mark.parametrize("window_s", [WINDOW_S - 1, WINDOW_S])
+async def test_doctor_reports_a_window_that_is_too_short(bench: Bench, window_s: int) -> None:
+    metric = await get_metric(bench, "django")
+    rules = {"stabilizationWindowSeconds": window_s, "selectPolicy": "Max", "policies": []}
+    workload = build_workload(SETUPS["django"], Event(), 0)
+    behavior = {"scaleUp": rules, "scaleDown": rules}
+    review = await review_metric(
+        bench.open_resolver(bench.created_s), bench.client, workload, metric, behavior=behavior
+    )
+    assert [item.code for item in review.findings] == (["prometheus-unguarded"] if window_s < WINDOW_S else [])
+
+
+async def test_derived_queries_are_short_lines_in_the_language_of_annotations(bench: Bench) -> None:
+    for setup in SETUPS.values():
+        for query in (await get_metric(bench, setup.name)).queries.values():
+            restrict_to_namespace(query, setup.namespace)
+            bare = re.sub(r'\{("[^"]*"(?=[,}]))?("[^"]*"|[^"}])*\}', r"\1", query)
+            assert "\n" not in query
+            assert len(bare) <= 200 or setup not in CAPTURES, bare
+
+
+@pytest.mark.parametrize(
+    ("name", "plain"),
+    [
+        ("operator-counter", "sum by (pod) (rate(SERIES[1m]))"),
+        ("gunicorn-service-annotation", 'sum(rate(SERIES{app="search"}[1m]))'),
+    ],
+)
+async def test_scale_up_is_never_behind_a_plain_rate(bench: Bench, name: str, plain: str) -> None:
+    setup = SETUPS[name]
+    metric = await get_metric(bench, name)
+    event = Event(load_factor=1.5, is_rolled_out=True)
+    await bench.store(setup, event, f"plain/{name}")
+    counts = []
+    for item in (metric, replace(metric, query=plain.replace("SERIES", setup.series), hold="")):
+        syncs = await bench.run(setup, item, event, f"plain/{name}")
+        counts.append([sync.replicas for sync in syncs if sync.at_s < FAULT_S])
+    assert counts[0] == counts[1]
+    assert counts[0][-1] == 9
+
+
+@pytest.mark.parametrize(
+    ("name", "overrides"),
+    [("traefik", Overrides(may_reach_zero=True)), ("operator-gauge", Overrides(is_absent_zero=True))],
+)
+async def test_guard_and_omitted_gauge_follow_the_load_but_no_fault(
+    bench: Bench, name: str, overrides: Overrides
+) -> None:
+    await get_metric(bench, name)
+    setup = dataclasses.replace(SETUPS[name], omits_idle=True)
+    metric, _ = await bench.create(setup, overrides)
+    assert metric.is_hold_guard == overrides.may_reach_zero
+    for event_name in (
+        "load stops",
+        "long outage with uneven load",
+        "one target down",
+        "all targets leave but sidecars",
+    ):
+        event = EVENTS[event_name]
+        world = f"overrides/{name}/{event_name}"
+        await bench.store(setup, event, world)
+        assert find_faults(event, await bench.run(setup, metric, event, world)) == [], event_name
+
+
+@pytest.mark.parametrize("name", ["cloud-queue-gauge", "rabbitmq-per-object"])
+@pytest.mark.parametrize("label", ["namespace", "kubernetes_namespace"])
+async def test_tenant_with_the_same_job_changes_no_configured_query(bench: Bench, name: str, label: str) -> None:
+    setup = SETUPS[name]
+    metric = await get_metric(bench, name)
+    world = f"tenant/{name}/{label}"
+    simulation = await bench.store(setup, Event(), world)
+    forged: dict[Key, remote_write.Samples] = {}
+    for key, samples in simulation.series.items():
+        labels = dict(key) | {label: "tenant", "instance": "tenant:80", _WORLD: world}
+        value = 0 if labels["__name__"] == "up" else 9000
+        forged[frozenset(labels.items())] = [(bench.event_s + at_s, value) for at_s, _ in samples]
+    await remote_write.write(bench.url, forged)
+    assert find_faults(Event(), await bench.run(setup, metric, Event(), world)) == []
 
 
 async def test_doctor_reports_assumed_copies_that_differ(bench: Bench) -> None:
@@ -452,8 +606,8 @@ async def test_captures_need_at_most_one_question_and_pushed_totals_get_a_warnin
     asked = {setup.name for setup in CAPTURES if bench.metrics[setup.name][1]}
     assert asked == {"caddy"}
     assert max(questions for _, questions in bench.metrics.values()) == 1
-    warned = {name for name, (metric, _) in bench.metrics.items() if any("guard" in text for text in metric.warnings)}
-    assert warned == {"pushgateway", "recording-rule"}
+    warned = {name for name, (metric, _) in bench.metrics.items() if any("hold" in text for text in metric.warnings)}
+    assert warned == {"recording-rule"}
 
 
 async def test_wanted_metric_is_among_the_first_ten_rows(bench: Bench) -> None:
@@ -478,7 +632,7 @@ async def test_collections_are_listed_before_constants_with_a_queue_like_name(be
     ("name", "event_name", "query"),
     [
         ("django", "long outage", 'sum by (pod) (rate(SERIES[1m])) or 0 * (min by (pod) (up{job="admin"}) == 1)'),
-        ("django", "short restart", "sum by (pod) (rate(SERIES[1m]))"),
+        ("django", "long outage with uneven load", "sum by (pod) (rate(SERIES[1m]))"),
         ("gunicorn-service-annotation", "one target down", 'sum(rate(SERIES{app="search"}[1m]))'),
         ("postgres", "exporter rollout", 'sum(SERIES{kind="report"})'),
         ("redis", "load stops", 'sum(SERIES{key="queue:emails"})'),
@@ -491,5 +645,7 @@ async def test_queries_of_version_0_4_fail(bench: Bench, name: str, event_name: 
     await get_metric(bench, name)
     world = f"old/{name}/{event_name}"
     await bench.store(setup, EVENTS[event_name], world)
-    metric = DerivedMetric("load", query.replace("SERIES", setup.series), is_per_pod="by (pod)" in query)
+    metric = DerivedMetric(
+        "load", query.replace("SERIES", setup.series), Reference("Deployment", "web"), is_per_pod="by (pod)" in query
+    )
     assert find_faults(EVENTS[event_name], await bench.run(setup, metric, EVENTS[event_name], world))

@@ -19,7 +19,7 @@ from tests.unit.tools.lint.manifests import metric
 
 RULES = BUILT_IN.parent / "prometheus-rules.yaml"
 UNNAMED = "scale-down is blocked because the data of depth is incomplete"
-GUARD = """0 * (min(min_over_time(up{job="broker"}[1m])) == 1 and max(max_over_time(scrape_error[1m])) == 0)"""
+GUARD = """0 * (min(min_over_time(up{job="broker"}[1m])) == 1 and max(max_over_time(pg_last_scrape_error[1m])) == 0)"""
 
 
 def write_scenario(path: Path) -> Path:
@@ -40,17 +40,20 @@ def write_scenario(path: Path) -> Path:
 @pytest.mark.parametrize(
     ("samples", "fault"),
     [
-        ({"up": 0, "scrape_error": 0}, "Prometheus cannot scrape broker-1 (job broker)"),
-        ({"up": 1, "scrape_error": 1}, "broker-1 (job broker) cannot read its backend, according to scrape_error"),
+        ({"up": 0, "pg_last_scrape_error": 0}, "Prometheus cannot scrape broker-1 (job broker)"),
+        (
+            {"up": 1, "pg_last_scrape_error": 1},
+            "broker-1 (job broker) cannot read its backend, according to pg_last_scrape_error",
+        ),
     ],
 )
 def test_commands_name_the_failing_target(
     samples: dict[str, int], fault: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pods = {
-        ("default", "broker-0"): {"up": 1, "scrape_error": 0, "depth": 5},
+        ("default", "broker-0"): {"up": 1, "pg_last_scrape_error": 0, "depth": 5},
         ("default", "broker-1"): samples,
-        ("other", "broker-2"): {"up": 0, "scrape_error": 1},
+        ("other", "broker-2"): {"up": 0, "pg_last_scrape_error": 1},
     }
     added = [
         ({"__name__": name, "namespace": namespace, "job": "broker", "pod": pod, "instance": pod}, value)

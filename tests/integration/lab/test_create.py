@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import shlex
 from pathlib import Path
 
@@ -20,6 +21,30 @@ REQUESTS = f"{CREATE} --metric http_requests_total"
 
 async def run(harness: Harness, command: str) -> Result:
     return await asyncio.to_thread(run_cli, *shlex.split(command), "-n=shop", f"--kubeconfig={harness.lab.kubeconfig}")
+
+
+def read_values(result: Result) -> dict[str, str]:
+    """Return the queries of the printed values snippet, which has an empty line on each side."""
+    _, snippet, _ = result.errors.split("\n\n")
+    return dict(yaml.safe_load(snippet)["prometheus"]["queries"]["shop"])
+
+
+def test_value_target_on_a_total_needs_confirmation() -> None:
+    total = f"""{CREATE} --target 50 --dry-run --query 'sum(rate(http_requests_total{{pod=~"checkout-.*"}}[1m]))'"""
+
+    async def main() -> None:
+        async with start_lab(load_scenario(SHOP)) as harness:
+            await asyncio.sleep(77)
+            result = await run(harness, f"{total} --target-type Value")
+            assert (result.code, "confirm with --yes" in result.errors) == (1, True), result
+            output = " ".join(result.output.split())
+            for text in ("in total", "2 now, 10 with this HPA (it runs to maxReplicas)", "to get a Pods metric"):
+                assert text in output
+            assert (await run(harness, f"{total} --target-type Value --yes")).code == 0
+            assert "AverageValue" in (await run(harness, f"{total} --target-type Value --force")).output
+            (await run(harness, f"{total} --force")).assert_error(2, "Value only if more pods lower it")
+
+    run_in_virtual_time(main)
 
 
 def test_only_a_correct_and_confirmed_hpa_is_created() -> None:
@@ -46,8 +71,8 @@ def test_only_a_correct_and_confirmed_hpa_is_created() -> None:
                 assert (result.code, reason in result.errors) == (code, True), result
             average = """--query 'avg(rate(http_requests_total{pod=~"checkout-.*"}[1m]))'"""
             result = await run(harness, f"{CREATE} --target 20 --cpu 70% {average} --dry-run -o yaml")
-            external, _guard, cpu = yaml.safe_load(result.output)["spec"]["metrics"]
-            assert (external["external"]["target"]["type"], cpu["resource"]["target"]["averageUtilization"]) == (
+            entry, _hold, cpu = yaml.safe_load(result.output)["spec"]["metrics"]
+            assert (entry["object"]["target"]["type"], cpu["resource"]["target"]["averageUtilization"]) == (
                 "Value",
                 70,
             )
@@ -55,17 +80,17 @@ def test_only_a_correct_and_confirmed_hpa_is_created() -> None:
 
             result = await run(harness, f"{REQUESTS} --target 20")
             assert (result.code, "2 now, 6 with this HPA" in result.output) == (0, True), result
-            # Another HPA of the namespace takes the plain name from a rule.
-            assert "checkout_http_requests_per_second" in result.output
+            [name] = re.findall(r"Metric: +(http_requests_per_second_\w{8}) ", result.output)
+            assert "-999/1" in result.output
             await harness.wait_for_replicas(checkout=6)
             (await run(harness, f"{REQUESTS} --target 20 --name second")).assert_error(1, "already scales")
 
-            replace = "create --dry-run -o yaml deploy checkout --replace-metric checkout_http_requests_per_second"
+            replace = f"create --dry-run -o yaml deploy checkout --replace-metric {name}"
             forced = "--query 'sum(jobs{a=\"b\"})' --target-type Value --force"
             result = await run(harness, f"{replace} {forced}")
             assert "from AverageValue to Value" in " ".join(result.errors.split())
             spec = yaml.safe_load(result.output)["spec"]
-            assert (spec["maxReplicas"], spec["metrics"][0]["external"]["target"]) == (
+            assert (spec["maxReplicas"], spec["metrics"][0]["object"]["target"]) == (
                 10,
                 {"type": "Value", "value": "20"},
             )
@@ -84,15 +109,14 @@ def test_replacement_neither_changes_a_query_in_use_nor_strands_the_workload_at_
             await asyncio.sleep(47)
             result = await run(harness, f"{CREATE} --target 20 --min 0 " + force('namespace="mq"'))
             manifest = json.loads(result.output)
-            name = manifest["spec"]["metrics"][0]["external"]["metric"]["name"]
-            assert f"prometheus.queries.shop.{name}=" in result.errors
+            name = manifest["spec"]["metrics"][0]["object"]["metric"]["name"]
+            assert read_values(result) == {name: 'sum(jobs{namespace="mq"})'}
             harness.lab.cluster.create("horizontalpodautoscalers.autoscaling", manifest)
 
             # Like a developer, this command cannot see the chart value that the HPA reads.
             replace = f"create deployment/checkout --replace-metric {name}"
             result = await run(harness, f"{replace} " + force('namespace="mq",state="failed"'))
-            assert "prometheus.queries.shop." in result.errors
-            assert f"prometheus.queries.shop.{name}=" not in result.errors
+            assert name not in read_values(result)
 
             result = await run(harness, f"{replace} --metric http_requests_total")
             assert (result.code, "raise the HPA's minReplicas first" in result.errors) == (1, True), result

@@ -13,11 +13,12 @@ from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import Written
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import ReadFailure, Reading
-from controller.api.spec import Autoscaler, Behavior
+from controller.api.spec import Autoscaler, Behavior, MetricSpec
 from controller.api.status import Status
 from controller.tools.explain.report import explain_sync
 from controller.tools.explain.response import format_alternatives, list_steps
 from controller.tools.explain.status import Facts, build_status_headline, explain_status
+from controller.tools.reasons import format_reasons
 from controller.tools.shell import kubectl
 from controller.tools.status import summarize_status
 from controller.tools.summary import HpaState, summarize
@@ -25,6 +26,8 @@ from tests.support import builders as b
 
 BACKLOG = b.external_metric(average_milli=1000)
 GUARD = b.external_metric(average_milli=1000, name="backlog_guard")
+HOLD = b.external_metric(value_milli=1000, name="backlog_hold")
+HOLDING = b.series(1000)
 OPEN = b.series(0)
 CLOSED = b.series()
 BLOCKED = "scale-down is blocked because the data of backlog is incomplete"
@@ -37,6 +40,7 @@ def run_syncs(hpa: Autoscaler, replicas: int, readings: Sequence[Sequence[Readin
     for number, read in enumerate(readings):
         now = b.now(60 * number)
         observation = b.observation(b.scale(replicas), *read, status=status)
+        observation = replace(observation, pods=b.pods(replicas))
         decision = decide(hpa, observation, history, now)
         write = Written() if decision.rescales else None
         result = conclude(hpa, status, decision, write, now)
@@ -72,7 +76,7 @@ demands = st.integers(0, 15).map(lambda pods: b.series(pods * 1000)) | st.just(R
     bounds=st.tuples(st.integers(1, 4), st.integers(4, 10)),
     behavior=st.none() | st.builds(b.behavior, up=rules, down=rules),
     pause=st.sampled_from((None, None, "up", "down", "both")),
-    is_guarded=st.booleans(),
+    holds=st.sampled_from(((), (GUARD,), (HOLD,))),
     replicas=st.integers(0, 12),
     readings=st.lists(st.tuples(demands, st.sampled_from((OPEN, OPEN, CLOSED))), min_size=1, max_size=12),
 )
@@ -81,11 +85,13 @@ def test_status_tells_what_the_sync_did(
     bounds: tuple[int, int],
     behavior: Behavior | None,
     pause: str | None,
-    is_guarded: bool,
+    holds: tuple[MetricSpec, ...],
     replicas: int,
     readings: list[tuple[Reading, Reading]],
 ) -> None:
-    metrics = (BACKLOG, GUARD) if is_guarded else (BACKLOG,)
+    metrics = (BACKLOG, *holds)
+    if HOLD in holds:
+        readings = [(load, HOLDING if hold is CLOSED else hold) for load, hold in readings]
     hpa = b.hpa(*metrics, replicas_min=bounds[0], replicas_max=bounds[1], behavior=behavior)
     if pause is not None:
         hpa = b.annotate(hpa, pause=f"direction: {pause}")
@@ -134,7 +140,7 @@ def test_open_guard_is_not_shown_as_a_metric(demand: int) -> None:
     assert [metric.name for metric in summarize(sync).point.metrics] == ["external backlog"]
     assert "guard" not in " ".join((explained.summary, *format_alternatives(explained)))
     assert not explained.causes
-    assert [title for title, _ in list_steps(explained)][1] == "Guard of backlog"
+    assert [title for title, _ in list_steps(explained)][1] == "Hold of backlog"
 
 
 def test_closed_guard_is_not_shown_as_a_failure() -> None:
@@ -144,7 +150,41 @@ def test_closed_guard_is_not_shown_as_a_failure() -> None:
     assert [(cause.code, cause.severity) for cause in explained.causes] == [("data-incomplete", "advice")]
     assert "removed" not in " ".join(format_alternatives(explained))
     for state in (summarize(sync), read_facts(sync).state):
-        assert (state.limited_by, state.error, state.cause) == ("guard", "", BLOCKED)
+        assert (state.limited_by, state.error, state.cause) == ("hold", "", BLOCKED)
+
+
+POD_METRICS = (b.pods_metric(1000, name="backlog"), b.pods_metric(1000, name="backlog_hold"))
+
+
+@pytest.mark.parametrize(
+    ("metrics", "readings"),
+    [((BACKLOG, HOLD), [b.series(0), HOLDING]), (POD_METRICS, [b.samples(0, 0), b.samples(1000, 1000)])],
+)
+def test_hold_is_shown_as_a_hold_and_not_as_load(metrics: tuple[MetricSpec, ...], readings: list[Reading]) -> None:
+    *_, sync = run_syncs(b.hpa(*metrics), 2, [readings] * 7)
+    explained = explain_sync(sync.inputs, None)
+    assert explained.summary == build_status_headline(read_facts(sync)) == f"Kept 2 replicas: {BLOCKED}."
+    assert [(cause.code, cause.remedy, cause.needs_review) for cause in explained.causes] == [
+        ("data-incomplete", "", True)
+    ]
+    for state in (summarize(sync), read_facts(sync).state):
+        assert (state.limited_by, state.error, state.cause, state.ratio) == ("hold", "", BLOCKED, 0)
+
+
+def test_released_hold_of_an_idle_workload_shows_no_negative_count() -> None:
+    for sync in run_syncs(b.hpa(*POD_METRICS), 1, [[b.samples(0), b.samples(-999_000)]] * 8):
+        explained = explain_sync(sync.inputs, sync.write)
+        steps = [line for _, lines in list_steps(explained) for line in lines]
+        assert "999" not in " ".join(
+            (explained.summary, *steps, *format_alternatives(explained), format_reasons(sync.decision))
+        )
+        assert not explained.causes
+
+
+def test_hold_does_not_hide_a_failing_metric() -> None:
+    *_, sync = run_syncs(b.hpa(BACKLOG, HOLD), 3, [[ReadFailure("down"), HOLDING]] * 2)
+    summary = explain_sync(sync.inputs, None).summary
+    assert summary == build_status_headline(read_facts(sync)) == "Kept 3 replicas: external backlog has no value."
 
 
 def test_closed_guard_triggers_the_fallback() -> None:

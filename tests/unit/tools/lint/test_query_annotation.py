@@ -1,6 +1,8 @@
 """Parsing and linting the query annotation."""
 
+import json
 import tracemalloc
+from typing import Any
 
 import msgspec
 import pytest
@@ -121,3 +123,50 @@ def test_removed_predictive_annotation_points_to_schedule() -> None:
     [warning] = list_warnings(v2({"metadata.annotations": {"hpa-controller.io/predictive": "enforce"}}))
     assert "was removed" in repr(warning)
     assert "hpa-controller.io/schedule" in repr(warning)
+
+
+def build_hpa(queries: dict[str, str], target: dict[str, str], name: str = "web") -> dict[str, Any]:
+    changes = {
+        "metadata.name": name,
+        "metadata.annotations": {ANNOTATION: json.dumps(queries)},
+        "spec.scaleTargetRef.name": name,
+        "spec.metrics": [metric("external", target, metric={"name": key}) for key in queries],
+    }
+    return v2(changes)
+
+
+@pytest.mark.parametrize(("other", "errors"), [("max(emails)", []), ("max(invoices)", ["query-name-clash"])])
+def test_one_name_needs_one_query_in_a_namespace(other: str, errors: list[str]) -> None:
+    hpas = (build_hpa({"size": "max(emails)"}, AVERAGE), build_hpa({"size": other}, AVERAGE, "billing"))
+    assert [error.kind for result in lint(parse(*hpas), Gates()) for error in result.errors] == errors
+
+
+@pytest.mark.parametrize(
+    ("query", "count"),
+    [
+        ("sum(a)", 1),
+        ("count(a)", 1),
+        ("sum(a) / sum(b)", 0),
+        ("avg(a)", 0),
+        ("max(sum by (pod) (a))", 0),
+        ("avg(up)", 0),
+    ],
+)
+def test_value_target_on_a_sum_gets_a_warning(query: str, count: int) -> None:
+    [result] = lint(parse(build_hpa({"jobs": query}, {"type": "Value", "value": "10"})), Gates())
+    assert ["AverageValue" in warning.message for warning in result.warnings] == [True] * count
+
+
+@pytest.mark.parametrize(
+    ("queries", "source"),
+    [
+        ({"jobs": "sum(a)", "jobs_guard": "0 * min(up{PODS})"}, "--query='sum(a)' --target-type=AverageValue"),
+        ({"jobs": "max(sum by (pod) (a{PODS}))"}, "--metric=a "),
+    ],
+)
+def test_refused_pod_pattern_of_version_0_5_gets_its_replacement(queries: dict[str, str], source: str) -> None:
+    pods = 'pod=~"web-([0-9]+|([0-9a-f]+-|[0-9a-f]{54})?[bcdfghjklmnpqrstvwxz24-9]{5})"'
+    written = {name: query.replace("PODS", pods) for name, query in queries.items()}
+    [result] = lint(parse(build_hpa(written, AVERAGE | {"averageValue": "1"})), Gates())
+    [error] = result.errors
+    assert f"--replace-metric=jobs {source}" in error.message

@@ -1,20 +1,25 @@
 """The pure inference, on the layouts whose right answer is a refusal or depends on one detail."""
 
+import re
 from collections.abc import Callable, Sequence
 
 import pytest
+from msgspec.structs import replace
 
 from controller.api.observed import Scale
 from controller.api.spec import Reference
 from controller.metrics.options import SourceSettings
+from controller.metrics.prometheus.promql.patterns import is_allowed_pattern
 from controller.metrics.prometheus.promql.selectors import parse_series_selector
 from controller.tools.query_shape import MetricSelector, QueryShape
+from controller.tools.resolver import manifests
 from controller.tools.resolver.combination import combine
-from controller.tools.resolver.definition import DerivedMetric, define
+from controller.tools.resolver.definition import DerivedMetric, define, get_window_min_s
 from controller.tools.resolver.model import Overrides, Series, UnresolvedError, WorkloadFacts
-from controller.tools.resolver.ownership import select_series
+from controller.tools.resolver.ownership import build_mention_pattern, select_series
+from controller.tools.resolver.pod_names import build_pod_name_pattern, match_pods
 from controller.tools.resolver.samples import ChangeCounts, classify
-from controller.tools.resolver.scraping import add_targets, decide_zero
+from controller.tools.resolver.scraping import add_targets
 from tests.support import builders as b
 
 PODS = b.pods(2)
@@ -42,7 +47,7 @@ def resolve(text: str, declared: str, found: Sequence[Series], targets: Sequence
     name, *matchers = parse_series_selector(text)
     selection = select_series(WORKLOAD, MetricSelector(name.value, tuple(matchers)), found, targets)
     plan = combine(selection, classify(name.value, declared, selection.series, ChangeCounts()), WORKLOAD, targets)
-    plan = decide_zero(add_targets(plan, WORKLOAD, targets, {}), None)
+    plan = add_targets(plan, targets, {})
     return define(plan, WORKLOAD, SourceSettings(query_annotations=True), Overrides())
 
 
@@ -59,47 +64,63 @@ def exporters(*values: float | Callable[[int], float]) -> list[Series]:
             "work",
             "counter",
             [own(rising), own(rising, B)],
-            (
-                'max by (pod) (sum by (pod, job) (rate(work{pod!=""}[68s] offset 5s)))\n'
-                'and max by (pod) (count_over_time(work{pod!=""}[83s] offset 5s)) >= 5\n'
-                'and max by (pod) (count_over_time(work{pod!=""}[83s] offset 12s)) >= 5'
-            ),
+            'max by (pod) (sum by (pod, job) (rate(work{pod!=""}[1m])))',
         ),
-        ("work_total", "", [own(moving)], 'max by (pod) (sum by (pod, job) (work_total{pod!=""}))'),
-        ("work", "gauge", [own(5, worker="1"), own(5, worker="2")], 'max by (pod) (sum by (pod, job) (work{pod!=""}))'),
+        (
+            "work_total",
+            "",
+            [own(moving)],
+            'sum_over_time(max by (pod) (sum by (pod, job) (work_total{pod!=""}))[1m:15s]) / 4',
+        ),
+        (
+            "work",
+            "gauge",
+            [own(5, worker="1"), own(5, worker="2")],
+            'sum_over_time(max by (pod) (sum by (pod, job) (work{pod!=""}))[1m:15s]) / 4',
+        ),
         (
             "work",
             "gauge",
             [own(5, endpoint="a"), own(5, endpoint="b")],
-            'max by (pod) (sum by (pod, job) (work{pod!=""}))',
+            'sum_over_time(max by (pod) (sum by (pod, job) (work{pod!=""}))[1m:15s]) / 4',
         ),
-        ("work", "gauge", [own(5), own(5, instance=f"{A}:81")], 'max by (pod) (sum by (pod, job) (work{pod!=""}))'),
+        (
+            "work",
+            "gauge",
+            [own(5), own(5, instance=f"{A}:81")],
+            'sum_over_time(max by (pod) (sum by (pod, job) (work{pod!=""}))[1m:15s]) / 4',
+        ),
         (
             "work",
             "gauge",
             [own(5), own(5, job="b", service="c")],
-            'max by (pod) (sum by (pod, job, service) (work{pod!=""}))',
+            'sum_over_time(max by (pod) (sum by (pod, job, service) (work{pod!=""}))[1m:15s]) / 4',
         ),
         (
             "work",
             "gauge",
             [own(5, model="a"), own(5, model="b"), own(10, model="total")],
-            'max by (pod) (sum by (pod, job) (work{model!="total",pod!=""}))',
+            'sum_over_time(max by (pod) (sum by (pod, job) (work{model!="total",pod!=""}))[1m:15s]) / 4',
         ),
-        ("gpu_util", "gauge", [own(50, gpu="0"), own(70, gpu="1")], 'avg by (pod) (gpu_util{pod!=""})'),
+        (
+            "gpu_util",
+            "gauge",
+            [own(50, gpu="0"), own(70, gpu="1")],
+            'sum_over_time(avg by (pod) (gpu_util{pod!=""})[1m:15s]) / 4',
+        ),
         (
             "work",
             "gauge",
             [own(5, cluster="a", instance="10.0.0.1:80"), own(9, cluster="b")],
-            'max by (pod) (sum by (pod, job) (work{cluster="a",pod!=""}))',
+            'sum_over_time(max by (pod) (sum by (pod, job) (work{cluster="a",pod!=""}))[1m:15s]) / 4',
         ),
-        ("depth", "gauge", exporters(moving, moving), 'sum(max without (instance) (depth{job="q",queue="a"}))'),
-        ("depth", "gauge", exporters(10, 90), 'sum(depth{job="q",queue="a"})'),
+        ("depth", "gauge", exporters(moving, moving), 'max(depth{job="q",queue="a"})'),
+        ("depth", "gauge", exporters(10, 90), 'sum(max by (instance) (depth{job="q",queue="a"}))'),
         (
             'depth{queue="a"}',
             "gauge",
             [series(5, namespace="shop", job="q", instance="e", queue="a", vhost="/", policy="ha")],
-            'sum(max without (instance) (depth{queue="a",job="q",vhost="/"}))',
+            'max(depth{queue="a",job="q",vhost="/"})',
         ),
     ],
 )
@@ -142,24 +163,24 @@ def test_deleted_pod_is_refused_only_for_the_printed_time(interval_s: int) -> No
 
     with pytest.raises(UnresolvedError, match=f"has just scaled, try again in {4 * interval_s}s"):
         resolve_after(0)
-    assert resolve_after(4 * interval_s).query == 'sum(work{job="app"})'
+    assert 'sum(work{job="app",namespace=""})' in resolve_after(4 * interval_s).query
 
 
 def test_zero_needs_an_up_series_of_the_exporter_alone() -> None:
     exporter = {"namespace": "shop", "job": "pods", "instance": "e0"}
     found = [Series(exporter | {"queue": "a"}, [(0.0, 5), (15.0, 4)])]
     up = series(1, **exporter)
-    assert resolve("depth", "gauge", found, [up]).query.endswith('or 0 * (min(up{job="pods"}) == 1)')
+    assert resolve("depth", "gauge", found, [up]).query.endswith('or 0 * max(up{job="pods"} == 1)')
     shared = resolve("depth", "gauge", found, [up, series(1, **exporter | {"instance": "other"})])
     assert ("or 0" in shared.query, "not read as 0" in shared.warnings[0]) == (False, True)
 
 
 def test_series_from_elsewhere_is_pinned_and_its_origin_named() -> None:
     metric = resolve("depth", "gauge", [series(5, queue="<<.X>>", job="broker", namespace="mq")])
-    assert metric.query == 'sum(depth{job="broker",namespace="mq",queue="<<.X>>"})'
+    assert metric.query == 'max(depth{job="broker",namespace="mq",queue="<<.X>>"})'
     assert "scraped in the namespace mq, by the job broker" in " ".join(metric.evidence)
     assert metric.describe_access() == "the query reads series of the namespace mq"
-    assert "not limited" in resolve("depth", "gauge", [series(5, queue="a")]).describe_access()
+    assert "without a namespace" in resolve("depth", "gauge", [series(5, queue="a")]).describe_access()
 
 
 @pytest.mark.parametrize("claim", [{"service": "web", "exported_namespace": "shop"}, {"x": "web"}, {"exported_pod": A}])
@@ -186,12 +207,12 @@ def test_own_gauge_with_gaps_is_not_read_as_zero() -> None:
 
 def test_negative_parts_are_clamped() -> None:
     found = [series(value, namespace="shop", group="a", partition=str(value)) for value in (-120, 30)]
-    assert resolve('behind{group="a"}', "gauge", found).query.startswith("sum(clamp_min(")
+    assert resolve('behind{group="a"}', "gauge", found).query.startswith("sum(max by (partition) (clamp_min(")
 
 
 def test_external_average_gets_a_value_target_and_latency_a_warning() -> None:
     definition = resolve("latency_p99", "gauge", [series(moving, namespace="shop", service="web")])
-    assert definition.build_metrics("2")[0]["external"]["target"] == {"type": "Value", "value": "2"}
+    assert definition.build_metrics("2")[0]["object"]["target"] == {"type": "Value", "value": "2"}
     assert "does not fall" in definition.warnings[0]
 
 
@@ -201,6 +222,8 @@ def test_external_average_gets_a_value_target_and_latency_a_warning() -> None:
         ("sum(rate(a[1m])) or vector(0)", "total", True),
         ("sum(rate(a[1m])) * 60", "total", False),
         ("sum(increase(a[1m]))", "total", False),
+        ("sum_over_time(sum(a)[1m:15s]) / 4", "total", True),
+        ("sum_over_time(sum(a)[1m:15s]) / 2", "total", False),
         ("avg(a)", "average", True),
         ("sum(a) / count(a)", "average", False),
         ("sum(a) / scalar(kube_deployment_status_replicas)", "average", False),
@@ -241,15 +264,12 @@ def test_samples_with_their_own_timestamps_are_never_read_as_zero() -> None:
 def test_prefix_that_matches_another_workload_is_no_choice(pattern: str, *, is_foreign: bool) -> None:
     [_, matcher] = parse_series_selector(f'work{{pod=~"{pattern}"}}')
     found = [own(rising), own(rising, "web-v2-canary")]
-    assert (
-        bool(select_series(WORKLOAD, MetricSelector("work", (matcher,)), found, (), is_written=True).foreign)
-        == is_foreign
-    )
+    assert bool(select_series(WORKLOAD, MetricSelector("work", (matcher,)), found, ()).foreign) == is_foreign
 
 
 @pytest.mark.parametrize("other", ['0 * count(target_info{namespace="shop"})', 'sum(work{namespace="shop"})'])
 def test_access_names_every_namespace_of_a_written_query(other: str) -> None:
-    metric = DerivedMetric("load", f'sum(secret{{namespace="bank"}}) + {other}', is_per_pod=False)
+    metric = DerivedMetric("load", f'sum(secret{{namespace="bank"}}) + {other}', WORKLOAD.target, is_per_pod=False)
     assert metric.describe_access() == "the query reads series of the namespaces bank, shop"
 
 
@@ -259,5 +279,57 @@ def test_exporter_without_health_gets_a_zero_only_with_a_warning(
 ) -> None:
     up = series(1, namespace="shop", job="q", instance="e0")
     metric = resolve("depth", "gauge", exporters(value), [up])
-    assert ("\nor 0 *" in metric.query) is is_zero
+    assert (" or 0 *" in metric.query) is is_zero
     assert any("--absent-as-zero=false" in text for text in metric.warnings) is is_zero
+
+
+@pytest.mark.parametrize(
+    ("selector", "labels", "start"),
+    [
+        ("pending", [{"consumer_name": "mail", "server_id": "a", "is_consumer_leader": "true"}], "max(pending"),
+        ('pending{group="a"}', [{"group": "a", "partition": "0", "broker_id": "1"}], "sum(max by (partition) ("),
+        ('pending{key=~"a|b"}', [{"key": "a"}], "sum(max by (key) ("),
+        (
+            'pending{leader=~".*"}',
+            [{"shard": "0", "leader": "a"}, {"shard": "1", "leader": "b"}],
+            "sum(max by (shard) (",
+        ),
+    ],
+)
+def test_queue_adds_up_only_its_known_parts(selector: str, labels: list[dict[str, str]], start: str) -> None:
+    found = [series(39, namespace="shop", job="q", instance="e0", **item) for item in labels]
+    assert resolve(selector, "gauge", found).query.startswith(start)
+
+
+def test_name_depends_only_on_the_queries() -> None:
+    def derive(key: str) -> DerivedMetric:
+        return resolve(f'key_size{{key="{key}"}}', "gauge", [series(5, namespace="shop", key=key)])
+
+    emails = derive("emails")
+    assert replace(emails, workload=Reference("Deployment", "other")).name == emails.name
+    assert len({emails.name, derive("invoices").name, replace(emails, hold="vector(0)").name}) == 3
+
+
+@pytest.mark.parametrize(("interval_s", "window_s"), [(15, None), (75, None), (120, 480)])
+def test_window_is_set_only_if_the_default_is_too_short(interval_s: int, window_s: int | None) -> None:
+    found = Series(own(0).labels, [(step * interval_s, step) for step in range(6)])
+    manifest = manifests.build_manifest("web", WORKLOAD, (1, 5), [], {})
+    manifests.extend_default_window(manifest, get_window_min_s(resolve("work", "counter", [found]).plans))
+    assert manifests.get_window_s(manifest) == window_s
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "CloneSet"])
+def test_patterns_follow_the_grammar_for_names_of_any_length(kind: str) -> None:
+    for length in range(1, 120):
+        target = Reference(kind, ("my.web-app" * 12)[:length])
+        pod = f"{target.name}-7d9f8b6c55-"[:58] + "x2kbb"
+        workload = replace(WORKLOAD, target=target, pods=(b.pod(pod),))
+        for pattern in (build_pod_name_pattern(target), build_mention_pattern(workload)):
+            assert is_allowed_pattern(pattern)
+            assert re.fullmatch(pattern, pod)
+
+
+def test_prefix_selects_pods_only_if_no_other_pod_has_it() -> None:
+    workload = replace(WORKLOAD, pods=(b.pod("web-blue"),))
+    assert match_pods(workload, "pod", ["api-0"]) == ("pod", "=~", "web-.+")
+    assert match_pods(workload, "pod", ["web-admin-0"]) is None
