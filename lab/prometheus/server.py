@@ -1,8 +1,10 @@
 """The Prometheus HTTP API for instant queries and series metadata."""
 
 import math
+import re
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -31,7 +33,9 @@ class LabPrometheus(LoopbackServer):
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Return the result of a query or a series listing, or an error in the format of Prometheus."""
         endpoints = {"query": self._query, "series": self._list_series, "labels": self._list_labels}
-        endpoints[f"label/{NAME_LABEL}/values"] = self._list_names
+        label = re.fullmatch(r"/api/v1/label/([^/]+)/values", request.path)
+        name = label[1] if label else "NAME"
+        endpoints[f"label/{name}/values"] = partial(self._list_values, name)
         endpoints["metadata"] = self._get_metadata
         if (endpoint := endpoints.get(request.path.removeprefix("/api/v1/"))) is None:
             text = f"the lab does not support {request.path}; under /api/v1, it serves {', '.join(endpoints)}"
@@ -79,8 +83,8 @@ class LabPrometheus(LoopbackServer):
     def _list_labels(self, parameters: Mapping[str, list[str]]) -> Any:
         return sorted({label for labels in self._list_series(parameters) for label in labels})
 
-    def _list_names(self, parameters: Mapping[str, list[str]]) -> Any:
-        return sorted({labels[NAME_LABEL] for labels in self._list_series(parameters)})
+    def _list_values(self, name: str, parameters: Mapping[str, list[str]]) -> Any:
+        return sorted({labels[name] for labels in self._list_series(parameters) if name in labels})
 
 
 async def _read_parameters(request: web.BaseRequest) -> dict[str, list[str]]:

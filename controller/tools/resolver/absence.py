@@ -5,6 +5,7 @@ import re
 from typing import Final
 
 from controller.metrics.prometheus.promql.literals import quote_string
+from controller.metrics.prometheus.promql.patterns import is_allowed_pattern
 from controller.metrics.prometheus.promql.selectors import NAME, Matcher, format_matchers
 from controller.tools.query_shape import MetricSelector
 from controller.tools.resolver.model import CHOICES_MAX, UnresolvedError, choose_metric, escape, list_values
@@ -73,9 +74,9 @@ async def _explain_matcher(
 async def _find_similar_names(resolver: Resolver, name: str, *matchers: Matcher) -> list[str]:
     """Return the names of other series that match, the most similar first."""
     words = [word for word in re.findall("[a-zA-Z0-9]+", name) if word not in ("total", "count")]
-    if not words:
-        return []
     pattern = f".*({'|'.join(map(escape, words))}).*"
+    if not words or not is_allowed_pattern(pattern):
+        return []
     names = await resolver.list_names(Matcher(NAME, "=~", pattern), *matchers, label=NAME)
     candidates = {item for item in names if item != name and not item.endswith(_NOT_LOAD_SUFFIXES)}
     return difflib.get_close_matches(name, candidates, n=CHOICES_MAX, cutoff=0.7)

@@ -39,6 +39,9 @@ _LIKELY_LABEL: Final = re.compile(
 )
 """The labels to search first, if Prometheus has too many."""
 
+_URL_SAFE_LABEL: Final = re.compile(r"\w[-\w.]*", re.ASCII)
+"""A tenant chooses label names, and the request for a label's values has the name in its path."""
+
 _COLLECTION_LABELS: Final = ("key", "list", "stream")
 """The labels in which exporters name a collection. Under any name, it may serve as a queue."""
 
@@ -157,7 +160,8 @@ async def _search_mentions(
     mention = re.compile("|".join((*patterns, build_name_pattern(workload))))
 
     found = {}
-    for wide in await _search_labels(resolver, labels, build_mention_pattern(workload)):
+    listable = list(filter(_URL_SAFE_LABEL.fullmatch, labels))
+    for wide in await _search_labels(resolver, listable, build_mention_pattern(workload)):
         values = await resolver.list_names(wide, label=wide.label)
         if mentions := list(filter(mention.fullmatch, values)):
             matcher = match_any(wide.label, mentions[:_MENTIONS_MAX])

@@ -115,7 +115,7 @@ async def start_testbed(plane: ControlPlane, apps: list[App], period_s: float) -
 
 
 async def _annotate_hpas(plane: ControlPlane, apps: list[App], url: str) -> None:
-    """Give every HPA the query that `create` derives for the first one. Its text does not name the workload."""
+    """Give every HPA the query that `create` derives for the first one, without its hold. It names no workload."""
     command = "create", f"deployment/{apps[0].name}", f"--namespace={apps[0].namespace}"
     flags = "--replace-metric=requests", "--metric=http_requests_total", "--dry-run", "--output=json"
     access = f"--kubeconfig={plane.admin_kubeconfig}", f"--prometheus-url={url}"
@@ -123,7 +123,7 @@ async def _annotate_hpas(plane: ControlPlane, apps: list[App], url: str) -> None
     if not result.output:  # No controller runs yet, so the command exits with 1 after it has printed the manifest.
         raise RuntimeError(result.errors)
     manifest = json.loads(result.output)
-    [query] = yaml.safe_load(manifest["metadata"]["annotations"][ANNOTATION]).values()
+    query, _hold = yaml.safe_load(manifest["metadata"]["annotations"][ANNOTATION]).values()
 
     annotations = {ANNOTATION: json.dumps({"requests": f"({query}){_ENCODE_TIME}"})}
     for app in apps:

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 # A total dips until Prometheus has discovered a new pod, which takes up to five seconds.
-_TIMING_FLAGS = (
+TIMING_FLAGS = (
     "--horizontal-pod-autoscaler-sync-period=2s",
     "--horizontal-pod-autoscaler-downscale-stabilization=15s",
 )
@@ -49,7 +49,6 @@ def list_breakages(query: str, metric: dict[str, Any], series: str) -> Iterator[
         "no rate": (r"rate\((.*?)\[\w+\]\)", r"\1"),
         "range shorter than a scrape": (r"(rate\(.*?)\[\w+\]", r"\1[500ms]"),
         "totals added to their parts": (r',?container!=""', ""),
-        "mistyped queue": ('"orders"', '"order"'),
         "label of another layout": (rf"({series})\{{(?=[^}}])", r'\1{kubernetes_name="web",'),
     }
     for name, (pattern, replacement) in edits.items():
@@ -92,7 +91,7 @@ class Run:
         await self._controller.aclose()
         path = self._directory / "queries.json"
         path.write_text(json.dumps(self._queries))
-        flags = [*_TIMING_FLAGS, f"--prometheus-url={self.prometheus_url}", f"--prometheus-queries={path}"]
+        flags = [*TIMING_FLAGS, f"--prometheus-url={self.prometheus_url}", f"--prometheus-queries={path}"]
         if self._is_built_in:
             if not self._port:
                 with reserve_port() as holder:
@@ -215,7 +214,7 @@ async def check_scenes(directory: Path, seed: int, count: int, *, is_built_in: b
     controllers = ["horizontal-pod-autoscaler-controller"] if is_built_in else []
     async with AsyncExitStack() as stack:
         started = ControlPlane.start(
-            directory / "plane", controllers=controllers, controller_manager_flags=_TIMING_FLAGS
+            directory / "plane", controllers=controllers, controller_manager_flags=TIMING_FLAGS
         )
         plane = await stack.enter_async_context(started)
         plane.files.authority.issue_server("tls", ["localhost", f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"])

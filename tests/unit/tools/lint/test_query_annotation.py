@@ -138,7 +138,7 @@ def build_hpa(queries: dict[str, str], target: dict[str, str], name: str = "web"
 @pytest.mark.parametrize(("other", "errors"), [("max(emails)", []), ("max(invoices)", ["query-name-clash"])])
 def test_one_name_needs_one_query_in_a_namespace(other: str, errors: list[str]) -> None:
     hpas = (build_hpa({"size": "max(emails)"}, AVERAGE), build_hpa({"size": other}, AVERAGE, "billing"))
-    assert [error.kind for result in lint(parse(*hpas), Gates()) for error in result.errors] == errors
+    assert [error.kind for result in lint(list(map(parse, hpas)), Gates()) for error in result.errors] == errors
 
 
 @pytest.mark.parametrize(
@@ -153,7 +153,7 @@ def test_one_name_needs_one_query_in_a_namespace(other: str, errors: list[str]) 
     ],
 )
 def test_value_target_on_a_sum_gets_a_warning(query: str, count: int) -> None:
-    [result] = lint(parse(build_hpa({"jobs": query}, {"type": "Value", "value": "10"})), Gates())
+    [result] = lint([parse(build_hpa({"jobs": query}, {"type": "Value", "value": "10"}))], Gates())
     assert ["AverageValue" in warning.message for warning in result.warnings] == [True] * count
 
 
@@ -167,6 +167,6 @@ def test_value_target_on_a_sum_gets_a_warning(query: str, count: int) -> None:
 def test_refused_pod_pattern_of_version_0_5_gets_its_replacement(queries: dict[str, str], source: str) -> None:
     pods = 'pod=~"web-([0-9]+|([0-9a-f]+-|[0-9a-f]{54})?[bcdfghjklmnpqrstvwxz24-9]{5})"'
     written = {name: query.replace("PODS", pods) for name, query in queries.items()}
-    [result] = lint(parse(build_hpa(written, AVERAGE | {"averageValue": "1"})), Gates())
+    [result] = lint([parse(build_hpa(written, AVERAGE | {"averageValue": "1"}))], Gates())
     [error] = result.errors
     assert f"--replace-metric=jobs {source}" in error.message
