@@ -506,7 +506,8 @@ async def test_doctor_reports_a_window_that_is_too_short(bench: Bench, window_s:
 async def test_derived_queries_are_short_lines_in_the_language_of_annotations(bench: Bench) -> None:
     for setup in SETUPS.values():
         for query in (await get_metric(bench, setup.name)).queries.values():
-            restrict_to_namespace(query, setup.namespace)
+            dated = restrict_to_namespace(query, setup.namespace).selectors or ()
+            assert not any("offset" in selector.text for selector in dated), "the sample would count as stale"
             bare = re.sub(r'\{("[^"]*"(?=[,}]))?("[^"]*"|[^"}])*\}', r"\1", query)
             assert "\n" not in query
             assert len(bare) <= 200 or setup not in CAPTURES, bare

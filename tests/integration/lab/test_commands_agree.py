@@ -44,6 +44,10 @@ def of_object(target: dict[str, Any], kind: str) -> dict[str, Any]:
 
 
 MISTAKES: dict[str, dict[str, Any]] = {
+    "prometheus-wrong-value": {
+        "metadata.annotations": {"hpa-controller.io/queries": "jobs: sum(jobs)"},
+        "spec.metrics": [metric("external", {"type": "Value", "value": "10"}, metric={"name": "jobs"})],
+    },
     "replicas-fixed": {"spec.maxReplicas": 2},
     "object-target": of_object(VALUE | {"type": "AverageValue"}, "Service"),
     "described-object-group": of_object(VALUE, "Ingress"),
