@@ -16,6 +16,9 @@ from controller.api.spec import (
 )
 from controller.api.status import Status
 
+EMPTY_QUERY: Final = "the query returned no data"
+"""The error for a query without series. The status carries it to users who cannot reach hpa-controller."""
+
 
 class MetricsApi(msgspec.Struct, frozen=True):
     """A Kubernetes metrics API.

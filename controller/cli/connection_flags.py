@@ -14,7 +14,13 @@ _NAME: Final = re.compile("[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 _NAMES_MAX: Final = 2
 _WORKLOAD_KINDS: Final = {
     alias: kind
-    for kind, short in (("Deployment", "deploy"), ("StatefulSet", "sts"), ("ReplicaSet", "rs"), ("Rollout", "rollout"))
+    for kind, short in (
+        ("Deployment", "deploy"),
+        ("StatefulSet", "sts"),
+        ("ReplicaSet", "rs"),
+        ("Rollout", "rollout"),
+        ("ScaledObject", "scaledobject"),
+    )
     for alias in (kind.lower(), f"{kind.lower()}s", short)
 }
 
@@ -140,7 +146,7 @@ def resolve_hpa(args: argparse.Namespace, context_namespace: str) -> tuple[str, 
 
 
 def is_workload(hpa: str | None) -> bool:
-    """Return whether a parsed HPA argument is the `Kind/name` of the HPA's target."""
+    """Return whether a parsed HPA argument is the `Kind/name` of the HPA's target or ScaledObject."""
     return (hpa or "").rpartition("/")[0] in _WORKLOAD_KINDS.values()
 
 

@@ -2,8 +2,12 @@
 
 import argparse
 import difflib
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
+
+import msgspec
+from msgspec.structs import replace
 
 from controller.api.codec.errors import DecodeError
 from controller.api.codec.objects import decode_identity, decode_list
@@ -15,7 +19,13 @@ from controller.kube.flowcontrol import RequestClass
 from controller.kube.list_watch import Collection, list_objects
 from controller.kube.rest.client import RestClient
 from controller.tools.client.client import check_namespace, connect_cluster
+from controller.tools.diagnosis import keda
+from controller.tools.diagnosis.finding import format_message
+from controller.tools.diagnosis.reader import ClusterReader
+from controller.tools.diagnosis.reports import OtherAutoscaler
+from controller.tools.diagnosis.snapshot import Snapshot
 from controller.tools.errors import CommandError, UnreachableError, UsageError
+from controller.util.clock import SystemClock
 
 _SUGGESTIONS_MAX: Final = 3
 
@@ -40,7 +50,11 @@ async def check_selected_hpa(args: argparse.Namespace) -> None:
             namespace, name = resolve_hpa(args, connection.config.namespace)
             names = await _list_names(client, "horizontalpodautoscalers", namespace)
             if name not in names:
-                raise CommandError(f"HPA {namespace}/{name} not found{await _suggest_hpa(client, name, names)}")
+                snapshot = await _read_without_hpa(client, namespace)
+                reasons = _describe_scaled_objects(item for item in snapshot.without_hpa if item.name == name)
+                raise CommandError(
+                    f"HPA {namespace}/{name} not found{reasons or await _suggest_hpa(client, name, names)}"
+                )
 
 
 async def _suggest_hpa(client: RestClient, name: str, neighbors: list[str]) -> str:
@@ -93,11 +107,38 @@ async def list_hpas(args: argparse.Namespace) -> list[HorizontalPodAutoscaler]:
         return hpas
 
 
-async def find_hpa_of_workload(args: argparse.Namespace) -> str:
-    """Return `namespace/name` of the HPA that scales the `Kind/name` in `args.hpa`, or raise `CommandError`."""
-    found = [hpa.key for hpa in await list_hpas(args) if f"{hpa.spec.target.kind}/{hpa.spec.target.name}" == args.hpa]
-    if not found:
-        raise CommandError(f"no HPA in this namespace scales {args.hpa}")
+async def find_hpa_of_workload(args: argparse.Namespace, *, may_lack_hpa: bool = False) -> str:
+    """Return `namespace/name` of the HPA for the workload or ScaledObject `Kind/name` in `args.hpa`.
+
+    With `may_lack_hpa`, a ScaledObject without an HPA is returned in its place. Raises `CommandError`.
+    """
+    wanted = tuple(args.hpa.split("/"))
+    found = []
+    for hpa in await list_hpas(args):
+        owner = keda.get_owner_name(msgspec.json.decode(hpa.metadata))
+        if wanted in ((hpa.spec.target.kind, hpa.spec.target.name), (keda.KIND, owner)):
+            found.append(hpa.key)
     if len(found) > 1:
         raise UsageError(f"several HPAs scale {args.hpa}; specify one of {', '.join(found)}")
-    return found[0]
+    if found:
+        return found[0]
+
+    async with connect_cluster(build_location(args)) as (connection, client):
+        snapshot = await _read_without_hpa(client, args.namespace or connection.config.namespace or "default")
+    matching = [item for item in snapshot.without_hpa if wanted in (item.target, (keda.KIND, item.name))]
+    if matching and may_lack_hpa:
+        return f"{matching[0].namespace}/{matching[0].name}"
+    unchecked = "".join(f"; not checked: {text}" for text in snapshot.skipped)
+    raise CommandError(f"no HPA in this namespace scales {args.hpa}{_describe_scaled_objects(matching)}{unchecked}")
+
+
+async def _read_without_hpa(client: RestClient, namespace: str) -> Snapshot:
+    reader = ClusterReader(client, namespace)
+    snapshot = await reader.add_reports(Snapshot(await reader.read_hpas()))
+    return replace(snapshot, skipped=tuple(reader.skipped))
+
+
+def _describe_scaled_objects(items: Iterable[OtherAutoscaler]) -> str:
+    """Return what KEDA reports about ScaledObjects without an HPA, as the end of a sentence."""
+    findings = keda.check_without_hpa(list(items), SystemClock().now().wall_ns)
+    return "".join(f"; {format_message(finding)}" for finding in findings)

@@ -341,7 +341,7 @@ def _run_with_lookups(command: ModuleType, args: argparse.Namespace) -> int:
     if is_workload(getattr(args, "hpa", None)):
         from controller.cli.lookup import find_hpa_of_workload  # noqa: PLC0415 - too slow for help
 
-        args.hpa = _wait(find_hpa_of_workload(args))
+        args.hpa = _wait(find_hpa_of_workload(args, may_lack_hpa=getattr(command, "CHECKS_SCALED_OBJECTS", False)))
     try:
         return int(_wait(command.run(args)))
     except ResponseError as error:

@@ -6,12 +6,14 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from controller.cli.connection_flags import add_connection_flags, build_location
 from controller.cli.output import print_error
 from controller.kube.errors import ConfigurationError
 from controller.manager.source_flags import SERVER_FLAGS, build_server_settings
 from controller.metrics.options import ServerSettings
-from controller.tools.errors import EXIT_OK, UnreachableError, UsageError
+from controller.tools.errors import EXIT_OK, PrometheusDeniedError, UnreachableError, UsageError
 from controller.util.flags import add_all, namespace
 
 if TYPE_CHECKING:
@@ -70,9 +72,13 @@ def read_server_settings(args: argparse.Namespace) -> ServerSettings | None:
         if flag.is_set(args) and not args.prometheus_url:
             raise UsageError(f"{flag.names[0]} needs --prometheus-url")
     try:
-        return build_server_settings(args)
+        settings = build_server_settings(args)
     except ValueError as error:
         raise UsageError(str(error)) from error
+
+    if settings is not None and (found := re.fullmatch(r"(https?://[-a-z0-9]+\.[-a-z0-9]+)([:/].*|)", settings.url)):
+        return replace(settings, dns_hint=f"for a Service in the cluster, use {found[1]}.svc{found[2]}")
+    return settings
 
 
 def print_note(message: str) -> None:
@@ -97,6 +103,10 @@ async def open_workload(
         namespace = args.namespace or connection.config.namespace or "default"
         try:
             yield cluster, await workload.find_workload(cluster, namespace, prefix, name)
+        except PrometheusDeniedError as error:
+            if "force" in args:
+                raise UnreachableError(f"{error}, or use --query with --force, which needs no Prometheus") from error
+            raise
         except PrometheusError as error:
             raise (UsageError if error.is_query_error else UnreachableError)(str(error)) from error
 

@@ -24,7 +24,8 @@ BUILT_IN: Final = (API, PROMETHEUS, HEAPSTER)
 class ServerSettings(msgspec.Struct, frozen=True):
     """The values of the --prometheus-* connection flags. An empty string means unset.
 
-    `shown_url` replaces `url` in messages if a command reaches the server through a tunnel.
+    `shown_url` replaces `url` in messages if a command reaches the server through a tunnel. `dns_hint` ends the
+    error for a host that does not resolve.
     """
 
     url: str
@@ -40,6 +41,7 @@ class ServerSettings(msgspec.Struct, frozen=True):
     concurrent_max: int = 20
     nan_as_zero: bool = False
     shown_url: str = ""
+    dns_hint: str = ""
 
 
 def check_settings(settings: ServerSettings) -> None:

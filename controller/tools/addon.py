@@ -17,6 +17,7 @@ from controller.tools.dashboard.source import LocalSource
 from controller.tools.explain.report import describe_sync
 from controller.tools.explain.response import PATH as EXPLAIN_PATH
 from controller.tools.introspection.observers.shadow import ShadowComparator
+from controller.tools.introspection.observers.summaries import SummaryStore
 from controller.tools.introspection.observers.sync_log import SyncLog
 from controller.tools.introspection.preflight import PreflightChecks
 from controller.tools.introspection.routes import shadow
@@ -27,7 +28,6 @@ from controller.tools.introspection.routes.sources import SOURCES_PATH, build_so
 from controller.tools.introspection.routes.top import build_top_route
 from controller.tools.shadow import PATH as SHADOW_PATH
 from controller.tools.summary import PATH as TOP_PATH
-from controller.tools.summary import SummaryStore
 from controller.util.health import HealthNote
 
 
@@ -92,7 +92,9 @@ class Introspection(Addon):
                 options,
                 get_duplicates,
             ),
-            SHADOW_PATH: shadow.build_shadow_route(self._comparator, foreign_writers, autoscalers),
+            SHADOW_PATH: shadow.build_shadow_route(
+                self._comparator, foreign_writers, autoscalers, options.served_families
+            ),
             MODES_PATH: _build_constant_route(
                 ModesSource(options.lease_namespace, options.modes_configmap, options.shadow)
             ),

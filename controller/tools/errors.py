@@ -29,6 +29,10 @@ class UnreachableError(CommandError):
     code = EXIT_UNREACHABLE
 
 
+class PrometheusDeniedError(UnreachableError):
+    """The user lacks the permission to reach Prometheus."""
+
+
 class ResponseError(CommandError):
     """The controller returned an error or an undecodable response."""
 

@@ -5,7 +5,7 @@ counts as a logic difference only if there is evidence that both controllers had
 ignores this controller's extensions, so a difference that they cause has its own class.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from operator import add
 from typing import Final, Literal
 
@@ -17,7 +17,7 @@ from controller.algorithm.decision import conclude, decide
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import MetricFailure, Written
 from controller.api.codec.autoscalers import serialize_metric_status
-from controller.api.conditions import EXTENSION_TYPES, SCALING_ACTIVE
+from controller.api.conditions import ABLE_TO_SCALE, EXTENSION_TYPES, SCALING_ACTIVE
 from controller.api.observed import (
     ExternalReading,
     ObjectReading,
@@ -113,6 +113,22 @@ def has_failed_metric(status: Status) -> bool:
     active = status.condition(SCALING_ACTIVE)
     is_failing = active is not None and active.status == "False" and active.reason.startswith("FailedGet")
     return is_failing or any(not metric.type for metric in status.metrics)
+
+
+def fail_alike(theirs: Status, ours: Status) -> bool:
+    """Return whether both controllers fail, for the same reason and on the same metrics."""
+    reasons = [_find_failure_reason(status) for status in (theirs, ours)]
+    if reasons[0] != reasons[1]:
+        return False
+    if reasons[0] and len(ours.metrics) <= 1:
+        return True
+    failed = [[not metric.type for metric in status.metrics] for status in (theirs, ours)]
+    return failed[0] == failed[1] and bool(reasons[0] or any(failed[0])) and not has_other_values(theirs, ours)
+
+
+def _find_failure_reason(status: Status) -> str:
+    found = filter(None, map(status.condition, (ABLE_TO_SCALE, SCALING_ACTIVE)))
+    return next((item.reason for item in found if item.status == "False" and item.reason != "ScalingDisabled"), "")
 
 
 def has_failed_reading(inputs: SyncInputs) -> bool:
@@ -362,6 +378,10 @@ class ShadowResponse(msgspec.Struct, frozen=True, rename="camel"):
         latest: The most recent differences, oldest first.
         objections: The reason for each HPA on which the controllers are not known to agree now.
         agreeing: The HPAs on which they agree now.
+        failing: The HPAs that fail alike under both controllers, and were therefore not compared.
+        served_families: The metrics APIs that this installation serves, or is about to.
+        from_apis: The family of each metric that hpa-controller read from a metrics API, by HPA and metric name. It is
+            empty without `served_families`.
     """
 
     comparisons: int
@@ -371,3 +391,30 @@ class ShadowResponse(msgspec.Struct, frozen=True, rename="camel"):
     latest: tuple[Difference, ...]
     objections: dict[str, str] = {}
     agreeing: tuple[str, ...] = ()
+    failing: tuple[str, ...] = ()
+    served_families: tuple[str, ...] = ()
+    from_apis: dict[str, dict[str, str]] = {}
+
+
+def object_to_adapter(response: ShadowResponse, providers: Mapping[str, str]) -> ShadowResponse:
+    """Object to each HPA whose metric came from a server that the installation replaces, and so proves nothing.
+
+    Args:
+        response: The controller's comparison.
+        providers: The `namespace/name` of the Service behind each family's metrics API, as far as it is known.
+    """
+    # Removing an adapter also removes the APIs that the installation does not take over.
+    replaced = {provider for family, provider in providers.items() if family in response.served_families}
+    objections = {}
+    for key, families in response.from_apis.items():
+        for name, family in families.items():
+            provider = providers.get(family, f"the present server of the {family} metrics API")
+            if family in response.served_families or provider in replaced:
+                fix = "move that API to metrics-server" if family == "resource" else "no rule here provides it"
+                objections[key] = f"{name} still comes from {provider}; {fix}"
+    return replace(
+        response,
+        objections=response.objections | objections,
+        agreeing=tuple(key for key in response.agreeing if key not in objections),
+        failing=tuple(key for key in response.failing if key not in objections),
+    )

@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from controller.algorithm.details import PerPodDetails
-from controller.algorithm.record import SyncInputs, SyncRecord
+from controller.algorithm.record import BlockReason, SyncInputs, SyncRecord
 from controller.algorithm.replica_calculator.pods import get_pod_metrics, get_ready_pods_count
 from controller.algorithm.result import (
     Decision,
@@ -138,6 +138,7 @@ class HpaState(msgspec.Struct, frozen=True, gc=False):
         not_written: The reason that writes were blocked, or "".
         safeguards: The enabled safeguards, from the HPA's annotation or the controller's default.
         cause: The error without its wrappers, or else the reason that a hold blocks a scale-down, or "".
+        left_to_others: As in `Row`.
     """
 
     at_ns: int
@@ -153,6 +154,7 @@ class HpaState(msgspec.Struct, frozen=True, gc=False):
     not_written: str
     safeguards: tuple[str, ...] = ()
     cause: str = ""
+    left_to_others: str = ""
 
 
 class Row(msgspec.Struct, frozen=True, rename="camel"):
@@ -160,6 +162,8 @@ class Row(msgspec.Struct, frozen=True, rename="camel"):
 
     `twin` is True if a second hpa-controller installation also scales this HPA. `cause` is the error of the first
     failed metric, without the wrappers that `error` has, or the reason that a hold blocks a scale-down.
+    `left_to_others` is `shadow` or `foreign-writer` if hpa-controller does not scale the HPA. The row then comes from
+    the status.
     """
 
     namespace: str
@@ -183,18 +187,7 @@ class Row(msgspec.Struct, frozen=True, rename="camel"):
     min_replicas: int | None = None
     max_replicas: int | None = None
     cause: str = ""
-
-    @property
-    def is_left_to_others(self) -> bool:
-        """Whether hpa-controller only computes the decision, so that none of its extensions has an effect."""
-        return self.not_written in ("shadow", "foreign-writer")
-
-    @property
-    def is_hypothetical(self) -> bool:
-        """Whether an extension without effect made the decision, which then says nothing about the cluster."""
-        is_paused = self.limited_by == "paused" and bool(self.replicas)
-        is_fallback = self.limited_by == "failed" and self.desired is not None
-        return self.is_left_to_others and (is_paused or is_fallback or self.limited_by == "extension")
+    left_to_others: str = ""
 
 
 class TopResponse(msgspec.Struct, frozen=True, rename="camel"):
@@ -219,27 +212,6 @@ class TopResponse(msgspec.Struct, frozen=True, rename="camel"):
     now_ns: int = 0
     has_shadow_flag: bool = False
     serves_metrics_apis: bool = False
-
-
-class SummaryStore:
-    """Sync observer and HPA event handler that keeps a summary of each HPA's last sync."""
-
-    def __init__(self) -> None:
-        self._summaries: dict[str, HpaState] = {}
-
-    def __call__(self, sync: SyncRecord) -> None:
-        """Replace the summary of the synced HPA."""
-        key = sync.autoscaler.key
-        self._summaries[key] = summarize(sync, self._summaries.get(key))
-
-    def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
-        """Drop the summary of a deleted or recreated HPA."""
-        if old is not None and not old.same_uid(new):
-            self._summaries.pop(old.key, None)
-
-    def get(self, key: str) -> HpaState | None:
-        """Return the summary for `namespace/name`, or None before the first sync."""
-        return self._summaries.get(key)
 
 
 def summarize(sync: SyncRecord, previous: HpaState | None = None) -> HpaState:
@@ -276,6 +248,11 @@ def summarize(sync: SyncRecord, previous: HpaState | None = None) -> HpaState:
         not_written=sync.blocked.reason if sync.blocked else "",
         safeguards=hpa.safeguards,
     )
+
+
+def is_left_to_others(blocked: BlockReason | None) -> bool:
+    """Return whether a sync's writes were blocked because the HPA is another controller's to scale."""
+    return blocked is not None and blocked.reason in ("shadow", "foreign-writer")
 
 
 def build_point(wall_ns: int, spec: Spec, pods: tuple[Pod, ...], decision: Decision, write: Write | None) -> Point:
@@ -492,6 +469,7 @@ def build_row(
             error=summary.error,
             cause=summary.cause,
             not_written=summary.not_written,
+            left_to_others=summary.left_to_others,
         )
     return row if hpa.problem is None else replace(row, limited_by="error", error=hpa.problem)
 

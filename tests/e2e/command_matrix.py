@@ -19,7 +19,7 @@ from tests.support.cluster import autoscalers
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.kubelet import on_node
-from tests.support.cluster.metrics_server import MetricsServer
+from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE, MetricsServer
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.namespaces import create_namespace
 from tests.support.cluster.waiting import wait_until
@@ -58,8 +58,11 @@ _CASES = {
 }
 
 
-async def check_matrix(directory: Path, *, is_builtin: bool, users: Sequence[str]) -> None:
-    """Check the commands under one controller. A user is `ADMINISTRATOR`, or the name of a role in one namespace."""
+async def check_matrix(directory: Path, *, is_builtin: bool, users: Sequence[str], is_shadow: bool = False) -> None:
+    """Check the commands under one controller. A user is `ADMINISTRATOR`, or the name of a role in one namespace.
+
+    With `is_shadow`, hpa-controller runs beside the built-in controller, as on a managed cluster.
+    """
     cases = dict(_CASES)
     if is_builtin:  # It ignores the annotation, so the commands must warn instead of reporting a pause.
         cases["paused"] = Case(40, "", "within tolerance", "Has warnings", ("ineffective-annotation",))
@@ -70,10 +73,12 @@ async def check_matrix(directory: Path, *, is_builtin: bool, users: Sequence[str
         for name, case in cases.items():
             await _create_case(plane, server, namespace, name, case)
         address: tuple[str, ...] = ()
-        if not is_builtin:
+        if is_shadow or not is_builtin:
             # The chart lets the controller list Events for its diagnosis. The built-in controller's role does not.
             await plane.kubectl("create", "clusterrolebinding", "matrix", "--clusterrole=view", "--user=matrix")
-            controller = await stack.enter_async_context(ControllerProcess.start(plane, "matrix"))
+            own_flags = list_managed_flags(plane, "http://127.0.0.1:1") if is_shadow else ()
+            controller = await stack.enter_async_context(ControllerProcess.start(plane, "matrix", *own_flags))
+            await controller.wait_for_syncs(2 * len(cases))
             address = (f"--introspection-address={controller.address('/top')}",)
         await _wait_until_settled(plane, namespace, len(cases))
 
@@ -81,9 +86,21 @@ async def check_matrix(directory: Path, *, is_builtin: bool, users: Sequence[str
             if user == ADMINISTRATOR:
                 flags = (f"--kubeconfig={plane.admin_kubeconfig}", f"--namespace={namespace}", *address)
             else:
-                flags = (f"--kubeconfig={await _create_user(plane, namespace, user)}",)
+                flags = (f"--kubeconfig={await create_user(plane, namespace, user)}",)
             await asyncio.to_thread(_check_commands, cases, flags, user)
             await _check_dashboard(cases, flags, user, directory / f"dashboard-{user}.log")
+
+
+def list_managed_flags(plane: ControlPlane, prometheus_url: str, port: int = 0) -> tuple[str, ...]:
+    """Return the flags of an hpa-controller that only serves metrics."""
+    plane.files.authority.issue_server("tls", (f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc",))
+    return (
+        "--shadow",
+        f"--metrics-api-bind-address=127.0.0.1:{port}",
+        f"--metrics-api-cert-dir={plane.files.certificates}",
+        f"--prometheus-url={prometheus_url}",
+        "--allow-query-annotations",
+    )
 
 
 async def _create_case(plane: ControlPlane, server: MetricsServer, namespace: str, name: str, case: Case) -> None:
@@ -116,7 +133,7 @@ async def _wait_until_settled(plane: ControlPlane, namespace: str, count: int) -
     await wait_until(has_settled, "a status for every HPA", timeout_s=120)
 
 
-async def _create_user(plane: ControlPlane, namespace: str, role: str) -> Path:
+async def create_user(plane: ControlPlane, namespace: str, role: str) -> Path:
     await plane.kubectl("-n", namespace, "create", "rolebinding", role, f"--clusterrole={role}", f"--user={role}")
 
     async def is_authorized() -> bool:
@@ -157,6 +174,7 @@ def _check_commands(cases: Mapping[str, Case], flags: Sequence[str], user: str) 
     for name, case in cases.items():
         row = rows[name]
         assert (row["replicas"], row["limitedBy"]) == (REPLICAS, case.limit), row
+        assert not row["notWritten"], row
         assert row["desired"] in (REPLICAS, None), row
         assert row["current"] == ("" if case.load is None else f"{case.load / REPLICAS:g}"), row
         assert tuple(item["code"] for item in findings if item["about"].endswith(f"/{name}")) == case.codes, findings

@@ -16,8 +16,8 @@ from controller.api.status import Status
 from controller.informer.store import Store
 from controller.tools.dashboard.model import ControllerStatus
 from controller.tools.dashboard.source import LocalSource
+from controller.tools.introspection.observers.summaries import SummaryStore
 from controller.tools.introspection.observers.sync_log import SyncLog
-from controller.tools.summary import SummaryStore
 from tests.support import builders as b
 
 CPU: Final = b.hpa(b.cpu(50), settings=b.settings(downscale_stabilization_s=60))

@@ -15,13 +15,13 @@ from controller.server.listener import HttpListener
 from controller.tools import shadow
 from controller.tools.explain import response
 from controller.tools.introspection.observers.shadow import ShadowComparator
+from controller.tools.introspection.observers.summaries import SummaryStore
 from controller.tools.introspection.observers.sync_log import SyncLog
 from controller.tools.introspection.routes.common import Availability
 from controller.tools.introspection.routes.explain import build_explain_route
 from controller.tools.introspection.routes.shadow import build_shadow_route
 from controller.tools.introspection.routes.top import build_top_route
 from controller.tools.summary import PATH as TOP_PATH
-from controller.tools.summary import SummaryStore
 from controller.util.clock import SystemClock
 from tests.support.builders import DEFAULTS, cpu, history, hpa, now, observation, scale, usage
 from tests.support.control_loop.stub_cluster import parse_options

@@ -15,6 +15,7 @@ from controller.cli.prometheus_flags import add_prometheus_flags, read_server_se
 from controller.kube.errors import ConfigurationError
 from controller.tools.diagnosis.codes import LINKS, Link
 from controller.tools.diagnosis.finding import ReportedFinding
+from controller.tools.diagnosis.keda import format_key
 from controller.tools.diagnosis.rules import diagnose
 from controller.tools.diagnosis.snapshot import MetricReading, Snapshot
 from controller.tools.diagnosis.verdict import MISSING_INPUTS, judge
@@ -22,6 +23,9 @@ from controller.tools.errors import EXIT_FAILED, EXIT_OK, UsageError
 from controller.tools.formatting import format_names, format_promql, plural
 
 USAGE: Final = "[[NAMESPACE/]NAME] [-n NAMESPACE | -A] [-o FORMAT] [FLAGS]"
+CHECKS_SCALED_OBJECTS: Final = True
+"""The name may also be that of a ScaledObject without an HPA."""
+
 _METRICS_SHOWN: Final = 10
 
 
@@ -105,7 +109,8 @@ def build_report(snapshot: Snapshot, name: str = "") -> DoctorReport:
     A `name` restricts the report to one HPA. The other HPAs still take part, because they can conflict with it.
     """
     hpas = [hpa for hpa in snapshot.hpas if name in ("", hpa.name)]
-    findings = [item for item in diagnose(snapshot) if not name or hpas[0].key in item.keys]
+    subjects = {*(hpa.key for hpa in hpas), *map(format_key, snapshot.without_hpa)}
+    findings = [item for item in diagnose(snapshot) if not name or not subjects.isdisjoint(item.keys)]
     by_key = defaultdict(list)
     for finding in findings:
         for key in finding.keys:
@@ -134,7 +139,8 @@ def build_report(snapshot: Snapshot, name: str = "") -> DoctorReport:
 def format_report(report: DoctorReport, width: int, *, verbose: bool = False) -> list[str]:
     """Return a block for each finding, the custom metrics, the other verdicts and a summary, for `width` columns."""
     if not report.hpas and not report.findings:
-        return ["no HPA found; to check another namespace, use -n"]
+        missing = (f"not checked: {text}" for text in report.missing)
+        return wrap_block([*missing, "no HPA found; to check another namespace, use -n"], width)
 
     lines = []
     for item, *repeats in [[item] for item in report.findings] if verbose else _group_repeats(report.findings):

@@ -105,6 +105,7 @@ def _check_time(text: str) -> str:
 async def run(args: argparse.Namespace) -> int:
     """Query the controller and print its explanation."""
     from controller.tools.client.client import ControllerClient
+    from controller.tools.client.keda import add_scaled_object
     from controller.tools.client.request import get_json, poll
 
     detail = f"&detail={DETAIL_SUMMARY}" if args.output == "text" else ""
@@ -125,7 +126,7 @@ async def run(args: argparse.Namespace) -> int:
             body, response = await get(f"last={args.last if shown is None else 1}")
             if not response.syncs and response.history is None:
                 raise ResponseError(f"{controller.name}: no recent sync of {namespace}/{name}")
-            return body, response
+            return body, await add_scaled_object(response, controller.cluster)
 
         guess = _guess_moment(args)
         body, response = await get(_format_query(args, guess))
@@ -278,10 +279,12 @@ def _render_sync(response: ExplainResponse, width: int, *, verbose: bool) -> Ite
         yield from render((f"note: {note}" for note in response.notes), "yellow")
         return
 
-    diagnosis = list(_format_diagnosis(explained, verbose=verbose))
+    diagnosis = list(_format_diagnosis(explained, response.hpa, verbose=verbose))
     yield from render(diagnosis)
     if explained.not_written:
-        yield from render([f"not applied: {explained.not_written}; see {mention(kubectl('hpa', 'doctor'))}"], "yellow")
+        yield from render(
+            [f"not applied: {explained.not_written}; see {mention(kubectl('hpa', 'doctor', response.hpa))}"], "yellow"
+        )
 
     said = "\n".join((explained.summary, *diagnosis))
     for title, lines in _list_sections(explained, verbose=verbose):
@@ -301,7 +304,7 @@ def _is_repeated(line: str, said: str) -> bool:
     return bool(colon) and ending in said
 
 
-def _format_diagnosis(explained: Explanation, *, verbose: bool) -> Iterator[str]:
+def _format_diagnosis(explained: Explanation, key: str, *, verbose: bool) -> Iterator[str]:
     """Yield each cause that the headline does not name, its fix, and the error unless a cause explains it."""
     causes = explained.causes
     for cause in causes:
@@ -310,7 +313,7 @@ def _format_diagnosis(explained: Explanation, *, verbose: bool) -> Iterator[str]
             label = "possible cause"
         if cause.text not in explained.summary:
             yield from ("", f"{label}: {cause.text} [{cause.code}]")
-        yield from (f"  {line}" for line in cause.format_fix())
+        yield from (f"  {line}" for line in cause.format_fix(key))
 
     is_diagnosed = any(cause.severity == "problem" and cause.link != "response" for cause in causes)
     if not explained.error or is_diagnosed or explained.error in explained.summary:
@@ -330,8 +333,9 @@ def _list_sections(explained: Explanation, *, verbose: bool) -> Iterator[tuple[s
         if not explained.is_from_status:
             yield "API requests and data age", (*_format_requests(explained.requests), *_format_ages(explained.metrics))
         return
-    for metric in explained.metrics:  # Only the user knows whether a query measures the right thing.
-        for query in () if metric.holds else metric.queries:
+    doubted = {cause.metric for cause in explained.causes}
+    for metric in explained.metrics:
+        for query in metric.queries if metric.error or metric.name in doubted else ():
             yield f"Query for {metric.name}", [f"  {format_promql(query.promql)}"]
     yield "Extensions", explained.extensions
 

@@ -12,9 +12,19 @@ from controller.api.codec.errors import DecodeError
 from controller.cli.connection_flags import add_connection_flags, add_hpa_arguments, build_location, resolve_hpa
 from controller.cli.flags import add_no_headers_flag, add_output_flag
 from controller.cli.output import get_width, print_lines, print_object, wrap_block, wrap_line
-from controller.tools.errors import EXIT_FAILED, EXIT_OK
+from controller.kube.errors import ConfigurationError
+from controller.tools.errors import EXIT_FAILED, EXIT_OK, UnreachableError
 from controller.tools.formatting import format_metric_statuses, format_names, plural
-from controller.tools.shadow import PATH, Difference, Differences, ShadowResponse, has_replica_difference
+from controller.tools.shadow import (
+    PATH,
+    ComparisonCounts,
+    Difference,
+    Differences,
+    ShadowResponse,
+    has_replica_difference,
+    object_to_adapter,
+)
+from controller.tools.shell import kubectl, mention
 from controller.util.flags import int_between
 from controller.util.text import escape_controls, printable
 
@@ -47,8 +57,11 @@ async def run(args: argparse.Namespace) -> int:
     from controller.tools.client.request import get_json
 
     async with connect_controller(build_location(args)) as controller:
-        body, comparison = await get_json(controller, PATH, ShadowResponse)
+        _, comparison = await get_json(controller, PATH, ShadowResponse)
         own_namespace = controller.namespace
+
+    if any(comparison.from_apis.values()):
+        comparison = object_to_adapter(comparison, await _read_providers(args))
 
     hpa = f"{args.namespace}/" if args.namespace else ""
     if args.hpa:
@@ -57,7 +70,7 @@ async def run(args: argparse.Namespace) -> int:
         await check_selected_namespace(args)
     if args.output != "text":
         is_unfiltered = not hpa and args.last is None
-        print_object(body if is_unfiltered else _filter(comparison, hpa, args.last), args.output)
+        print_object(comparison if is_unfiltered else _filter(comparison, hpa, args.last), args.output)
     elif args.no_headers:
         print_lines(*list(_format_table(_filter(comparison, hpa, 0)))[1:])
     else:
@@ -67,6 +80,17 @@ async def run(args: argparse.Namespace) -> int:
         print_lines(*format_comparison(comparison, hpa, LAST_DEFAULT if args.last is None else args.last, width))
     selected = _filter(comparison, hpa, 0)
     return EXIT_OK if selected.agreeing and not selected.objections else EXIT_FAILED
+
+
+async def _read_providers(args: argparse.Namespace) -> dict[str, str]:
+    from controller.tools.client.client import connect_cluster
+    from controller.tools.diagnosis.reader import ClusterReader
+
+    try:
+        async with connect_cluster(build_location(args)) as (_, client):
+            return await ClusterReader(client, "").read_providers()
+    except (ConfigurationError, UnreachableError):  # --introspection-address needs no cluster.
+        return {}
 
 
 def _filter(response: ShadowResponse, hpa: str, last: int | None) -> ShadowResponse:
@@ -81,17 +105,20 @@ def _filter(response: ShadowResponse, hpa: str, last: int | None) -> ShadowRespo
         latest=tuple(latest if last is None else latest[max(len(latest) - last, 0) :]),
         objections={key: text for key, text in response.objections.items() if _matches(hpa, key)},
         agreeing=tuple(key for key in response.agreeing if _matches(hpa, key)),
+        failing=tuple(key for key in response.failing if _matches(hpa, key)),
+        served_families=response.served_families,
+        from_apis={key: metrics for key, metrics in response.from_apis.items() if _matches(hpa, key)},
     )
 
 
 def _drop_value_differences(response: ShadowResponse) -> ShadowResponse:
-    """Drop the differences that only come from reading a metric at another moment. They are still counted."""
+    """Drop the differences that come from the moment of a read, or from a common failure. They are still counted."""
     latest = (item for item in response.latest if item.kind != "input" or has_replica_difference(item.fields))
-    return msgspec.structs.replace(response, latest=tuple(latest))
+    return msgspec.structs.replace(response, latest=tuple(item for item in latest if item.hpa not in response.failing))
 
 
 def format_comparison(response: ShadowResponse, hpa: str, last: int, width: int) -> Iterator[str]:
-    """Yield the verdict, the agreement rate, a table of HPAs with the most differences first, and the latest ones.
+    """Yield the verdict, a table of HPAs with the most differences first, and the latest ones.
 
     `hpa` is a filter: `namespace/name`, `namespace/`, or "" for all HPAs.
     """
@@ -101,31 +128,17 @@ def format_comparison(response: ShadowResponse, hpa: str, last: int, width: int)
         key=lambda item: (item.kind != "extension", has_replica_difference(item.fields), item.kind == "logic"),
     )
     response = _filter(msgspec.structs.replace(response, latest=tuple(ranked)), hpa, last)
-    hpas = response.hpas
     skipped = response.left_to_others
     yield from wrap_block(_format_verdict(response), width)
     if skipped:
         for key, writer in sorted(skipped.items()):
             yield f"{key} is skipped because {printable(writer)} is updating it"
-        yield ""
-    if not hpas:
+    if not (response.hpas or response.agreeing):
         return
-
-    compared = response.comparisons - response.differences.extension
-    differing = sum(item.replica_differences for item in hpas)
-    agreeing = compared - differing - response.differences.failed
-    # Round down, so that 100% means that every decision agrees.
-    share = f"{1000 * agreeing // compared / 10:.1f}%" if compared else "none"
-    if response.objections and agreeing == compared > 0:
-        yield f"The {compared} {plural('decision', compared)} compared so far had the same desired replicas."
-    else:
-        yield f"{agreeing} of {compared} decisions agree on desired replicas ({share})"
-    if status_only := response.differences.input + response.differences.logic - differing:
-        yield f"Other status fields differ in {status_only} of these."
     if by_extension := response.differences.extension:
-        yield f"Not counted: {by_extension} in which an extension caused the difference."
+        yield f"An extension caused {by_extension} {plural('difference', by_extension)}."
     if failed := response.differences.failed:
-        yield f"A metric failed in {failed}, which is no agreement."
+        yield f"A metric failed in {failed} {plural('decision', failed)}, which is no agreement."
     yield ""
     yield from _format_table(response)
     for difference in response.latest:
@@ -141,14 +154,24 @@ def _format_verdict(response: ShadowResponse) -> Iterator[str]:
         yield from (f"  {key}: {text}" for key, text in sorted(objections.items())[:_OBJECTIONS_SHOWN])
     else:
         yield f"The controllers agree on {count} {plural('HPA', count)}." if count else "No HPA was compared."
+    for key in response.failing[:_OBJECTIONS_SHOWN]:
+        doctor = mention(kubectl("hpa", "doctor", key))
+        yield f"Fails under both controllers, so it was not compared: {key}; see {doctor}"
+    if hidden := response.failing[_OBJECTIONS_SHOWN:]:
+        yield f"… and {len(hidden)} more"
 
 
 def _format_table(response: ShadowResponse) -> Iterator[str]:
-    names = max(map(len, ("NAMESPACE/NAME", *(item.hpa for item in response.hpas))))
+    # A steady HPA has no status write to count. It agrees if its stored status does.
+    rows = {
+        key: ComparisonCounts(0, Differences(), key, 0) for key in sorted((*response.agreeing, *response.objections))
+    }
+    rows |= {item.hpa: item for item in response.hpas}
+    names = max(map(len, ("NAMESPACE/NAME", *rows)))
     extension = "  EXTENSION-DIFF" if response.differences.extension else ""
     yield f"{'NAMESPACE/NAME':<{names}}  COMPARED  REPLICAS-DIFF  INPUT-DIFF  LOGIC-DIFF{extension}"
     for item in sorted(
-        response.hpas, key=lambda item: (-item.replica_differences, -item.differences.logic, -item.differences.input)
+        rows.values(), key=lambda item: (-item.replica_differences, -item.differences.logic, -item.differences.input)
     ):
         yield (
             f"{item.hpa:<{names}}  {item.comparisons:>8}  {item.replica_differences:>13}  "

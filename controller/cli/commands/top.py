@@ -282,6 +282,8 @@ def _format_note(row: Row, *, wide: bool) -> str:
         notes = [cause if wide else "incomplete data", "if this lasts, run doctor"]
     if row.twin:
         notes.insert(0, "also scaled by another hpa-controller")
+    if row.left_to_others == "foreign-writer":
+        notes.insert(0, "scaled by another controller")
     if row.not_written:
         notes.insert(0, f"not applied: {row.not_written}")
     return printable("; ".join(notes), 500)

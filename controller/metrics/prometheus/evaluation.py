@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from controller.api.metrics_apis import EMPTY_QUERY
 from controller.api.observed import ObjectReading, Pod, Reading
 from controller.api.selectors import Selector
 from controller.metrics.client import ExternalQuery, NamedQuery, PodsQuery
@@ -44,7 +45,7 @@ async def evaluate(runner: QueryRunner, pods: PodLister, query: NamedQuery, prom
         return reading
 
     if not vector.points:
-        raise PromqlError("the query returned no data")
+        raise PromqlError(EMPTY_QUERY)
     if len(vector.points) > 1:
         raise PromqlError(f"the query returned {len(vector.points)} values, expected one; add an aggregation")
     return ObjectReading(reading.values_milli[0], reading.timestamp_ns)

@@ -194,7 +194,10 @@ class PrometheusServer:
         except CertificatesError as error:
             raise PrometheusError(f"{self.name}: {error}", "tls") from error
         except TRANSPORT_ERRORS as error:
-            raise PrometheusError(f"{self.name}: {to_transport_error(error)}", "transport") from clear_tracebacks(error)
+            message = f"{self.name}: {to_transport_error(error)}"
+            if isinstance(error, aiohttp.ClientConnectorDNSError) and self._settings.dns_hint:
+                message += f"; {self._settings.dns_hint}"
+            raise PrometheusError(message, "transport") from clear_tracebacks(error)
 
     async def _read_body(
         self, response: aiohttp.ClientResponse, bytes_max: int, *, paced: bool, may_cut: bool

@@ -19,7 +19,8 @@ from controller.api.limits import (
     LimitExceededError,
     check_samples,
 )
-from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure
+from controller.api.metrics_apis import EMPTY_QUERY
+from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, Reading
 from controller.api.selectors import Selector
 from controller.api.spec import MetricIdentifier, Reference
 from controller.informer.factory import InformerFactory
@@ -27,7 +28,7 @@ from controller.kube.discovery import ApiResource, Discovery, NoMatch
 from controller.kube.errors import ApiError, ClientError
 from controller.metrics.cache import IS_SERVED
 from controller.metrics.client import ExternalQuery, MetricNotFound, MetricResult, NamedQuery, ObjectQuery, PodsQuery
-from controller.metrics.router import MetricsRouter
+from controller.metrics.router import ANNOTATED, CONFIGURED, MetricsRouter
 from controller.server.metrics_api.annotations import AnnotationIndex
 from controller.server.metrics_api.discovery import DiscoveryDocuments
 from controller.server.metrics_api.requests import (
@@ -170,7 +171,16 @@ class MetricsProvider:
                 has_responded = bool(traces) and all(trace.series_count is not None for trace in traces)
                 is_missing = has_responded and isinstance(query, ObjectQuery)
                 raise MetricsApiError(HTTPStatus.NOT_FOUND if is_missing else HTTPStatus.INTERNAL_SERVER_ERROR, message)
+            case _ if _is_empty_query(result):  # For an empty list, the status would not say that a query ran.
+                raise MetricsApiError(HTTPStatus.NOT_FOUND, f"Prometheus responded, but {EMPTY_QUERY}")
             case _ if isinstance(result, expected):
                 return result
             case _:
                 raise TypeError(f"expected {expected.__name__}, got {type(result).__name__}")
+
+
+def _is_empty_query(reading: Reading) -> bool:
+    """Return whether an annotated or configured query had no series. Rules respond as prometheus-adapter does."""
+    has_no_pod = isinstance(reading, PodsReading) and not reading.samples
+    has_no_series = isinstance(reading, ExternalReading) and not reading.values_milli
+    return reading.origin in (ANNOTATED, CONFIGURED) and (has_no_pod or has_no_series)

@@ -50,13 +50,15 @@ class ControllerClient:
     Attributes:
         name: The address or pod, for error messages.
         namespace: The kubeconfig's namespace, or "" if there is no kubeconfig.
+        cluster: A client for the controller's cluster, or None if the user gave an address.
         permissions: Reads the user's permissions in the controller's cluster.
     """
 
     def __init__(self, name: str, http: aiohttp.ClientSession | None, connection: Connection | None, port: Any) -> None:
         self.name = name
         self.namespace = connection.config.namespace if connection is not None else ""
-        self.permissions = PermissionReader(None if connection is None else _build_client(connection))
+        self.cluster = None if connection is None else _build_client(connection)
+        self.permissions = PermissionReader(self.cluster)
         self._http = http
         self._connection = connection
         self._port = port
@@ -290,6 +292,9 @@ def merge_shadow(bodies: Sequence[bytes]) -> bytes:
         latest=tuple(sorted((item for shard in shards for item in shard.latest), key=lambda item: item.time)),
         objections={key: text for shard in shards for key, text in shard.objections.items()},
         agreeing=tuple(key for shard in shards for key in shard.agreeing),
+        failing=tuple(key for shard in shards for key in shard.failing),
+        served_families=shards[0].served_families,
+        from_apis={key: metrics for shard in shards for key, metrics in shard.from_apis.items()},
     )
     return msgspec.json.encode(merged)
 

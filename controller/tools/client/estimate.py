@@ -5,15 +5,12 @@ adds the samples and the arithmetic. It is dropped if it contradicts the status 
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
 
-from controller.algorithm.decision import conclude, decide
-from controller.algorithm.history import History
-from controller.algorithm.record import SyncRecord
 from controller.api import observed
 from controller.api.gates import GateError, find_closest_version, parse_gates
 from controller.api.objects import HorizontalPodAutoscaler, WatchedPod
@@ -33,63 +30,17 @@ from controller.tools.diagnosis.snapshot import Snapshot, Workload, get_target_k
 from controller.tools.errors import UsageError, describe_bug
 from controller.tools.formatting import metric_name
 from controller.tools.holds import find_holds
-from controller.tools.status import find_entry, summarize_status
-from controller.tools.summary import HpaState, summarize
+from controller.tools.introspection.reports import LocalHpa, attempt_sync
+from controller.tools.status import drop_extension_conditions, find_entry, summarize_status
+from controller.tools.summary import HpaState
 from controller.util.clock import SystemClock
 from controller.util.timestamps import NANOSECONDS, Now
 
 PERIOD_S: Final = 15.0
 STATUS_ORIGIN: Final = "the HPA's status"
-NO_CONTROLLER: Final = "no controller"
-"""The reason that the estimate for an HPA without a status is not applied."""
-
 _CONCURRENCY: Final = 16
 _FREEZE_EVENT_AGE_MAX_NS: Final = (FREEZE_EVENT_INTERVAL_S + 120) * NANOSECONDS
 """The Event is repeated during a freeze. A controller that restarts does not report that an earlier freeze ended."""
-_NO_HISTORY: Final = History(recommendations=())
-"""Unlike `History()`, this does not invent a recommendation for the current count."""
-
-
-class LocalHpa(msgspec.Struct, frozen=True):
-    """The reported and the calculated state of one decodable HPA.
-
-    Attributes:
-        autoscaler: The HPA, without the extensions that its controller ignores.
-        reported: The state in the status, or None if no controller has written one.
-        attempt: The command's own sync, or None if it could not read the target. It may contradict the status.
-        unread: The names of the inputs that this command could not read. That is no fault of the HPA.
-        is_denied: Whether the user's permissions were the reason.
-    """
-
-    autoscaler: Autoscaler
-    reported: HpaState | None
-    attempt: SyncRecord | None = None
-    unread: tuple[str, ...] = ()
-    is_denied: bool = False
-
-    @property
-    def estimate(self) -> SyncRecord | None:
-        """The attempt, if nothing failed in it but what also failed in the cluster."""
-        if self.attempt is None:
-            return None
-        if self.unread and any(isinstance(item, ReadFailure) for item in self.attempt.observation.readings):
-            return None
-        if self.reported is not None and _list_failures(summarize(self.attempt)) != _list_failures(self.reported):
-            return None
-        return self.attempt
-
-    @property
-    def state(self) -> HpaState | None:
-        """The state in the status, or else the estimate's, or None."""
-        estimate = self.estimate
-        if estimate is None:
-            return self.reported
-        estimated = summarize(estimate)
-        if self.reported is None:
-            return replace(estimated, not_written=NO_CONTROLLER)
-        # The status has no pods and no timestamps.
-        point = replace(self.reported.point, ready=estimated.point.ready)
-        return replace(self.reported, point=point, data_age_s=estimated.data_age_s)
 
 
 class LocalHpas(msgspec.Struct, frozen=True):
@@ -115,15 +66,15 @@ def build_settings(flags: Mapping[str, Any], server_version: str) -> Settings:
 
 
 async def describe_hpas(
-    reader: ClusterReader, snapshot: Snapshot, flags: Mapping[str, Any], name: str = ""
+    reader: ClusterReader, snapshot: Snapshot, flags: Mapping[str, Any], keys: Collection[str] | None = None
 ) -> LocalHpas:
-    """Describe the HPAs in a snapshot from `reader`, or only those called `name`.
+    """Describe the HPAs in a snapshot from `reader`, or only those with these keys.
 
     Raises:
         ApiError: The server's version cannot be read.
         UsageError: The feature gates in `flags` are invalid.
     """
-    stored = {hpa.key: hpa for hpa in snapshot.hpas if name in ("", hpa.name)}
+    stored = {hpa.key: hpa for hpa in snapshot.hpas if keys is None or hpa.key in keys}
     if not stored:
         return LocalHpas(stored)
 
@@ -148,6 +99,7 @@ async def describe_hpas(
         autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec, settings, hpa.generation)
         if not is_unreached:
             autoscaler = autoscaler.without_extensions()
+            hpa = replace(hpa, status=drop_extension_conditions(hpa.status))
         reported = summarize_status(autoscaler, hpa.status, clock.now().wall_ns, workload.hpa_warnings)
         if reported is not None and hpa.key in frozen:
             reported = replace(reported, not_written="frozen")
@@ -220,11 +172,6 @@ def _is_own_scale_failure(workload: Workload, reported: HpaState | None) -> bool
     return _is_denied(workload.scale) or (isinstance(workload.scale, ScaleFailure) and was_read_by_controller)
 
 
-def _list_failures(state: HpaState) -> tuple[bool, set[str]]:
-    """Return whether the target failed, and the names of the metrics that did."""
-    return state.limited_by == "error", {metric.name for metric in state.point.metrics if metric.value is None}
-
-
 def _add_attempt(
     local: LocalHpa, hpa: HorizontalPodAutoscaler, observation: Observation, now: Now, *, is_unreached: bool
 ) -> LocalHpa:
@@ -249,13 +196,7 @@ def _add_attempt(
 
     is_denied = any(map(_is_denied, observation.readings))
     observation = replace(observation, readings=tuple(readings))
-    autoscaler = local.autoscaler
-    decision = decide(autoscaler, observation, _NO_HISTORY, now)
-    result = conclude(autoscaler, hpa.status, decision, None, now)
-    synced = replace(hpa, spec=autoscaler.spec)
-    attempt = SyncRecord(
-        synced, observation, _NO_HISTORY, now, decision, None, result, now, settings=autoscaler.settings
-    )
+    attempt = attempt_sync(local.autoscaler, observation, now)
     return replace(local, attempt=attempt, unread=tuple(unread), is_denied=is_denied)
 
 

@@ -2,41 +2,32 @@
 
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 from cachetools import TTLCache
 from msgspec.structs import replace
 from yarl import URL
 
-from controller.algorithm.record import SyncRecord
 from controller.api import selectors
-from controller.api.annotations import get_queries
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
-from controller.reconciler.status_throttle import is_minor_change
 from controller.tools.client.client import ControllerClient, FallbackReason
-from controller.tools.client.estimate import PERIOD_S, LocalHpa, LocalHpas, describe_hpas
+from controller.tools.client.estimate import PERIOD_S, LocalHpas, describe_hpas
 from controller.tools.diagnosis.reader import ClusterReader
-from controller.tools.diagnosis.rules import diagnose_hpa
-from controller.tools.diagnosis.snapshot import DecidedSync, Evidence, Snapshot, get_target_key
+from controller.tools.diagnosis.snapshot import DecidedSync, Snapshot, get_target_key
 from controller.tools.explain.response import DETAIL_SUMMARY, ExplainResponse, SyncReport
-from controller.tools.explain.status import Facts, explain_status
-from controller.tools.formatting import format_metric_statuses
 from controller.tools.introspection.history import HistoryQuery, HpaHistory
-from controller.tools.introspection.observers.sync_log import LoggedSync, SyncLog
+from controller.tools.introspection.observers.sync_log import SyncLog
+from controller.tools.introspection.reports import LocalHpa, build_status_report, describe_drift
 from controller.tools.introspection.routes.common import Availability
-from controller.tools.introspection.routes.explain import build_report
 from controller.tools.introspection.routes.top import filter_by_labels
 from controller.tools.status import drop_extension_conditions
 from controller.tools.summary import PATH as TOP_PATH
-from controller.tools.summary import HpaState, TopResponse, build_rows, summarize
+from controller.tools.summary import TopResponse, build_rows
 from controller.util.clock import SystemClock
 from controller.util.errors import ErrorResponse
-from controller.util.timestamps import format_rfc3339_ms
 from controller.util.version import PROGRAM, __version__
-
-_NOT_SYNCED: Final = "no HPA controller has written the status yet"
 
 
 class LocalClient(ControllerClient):
@@ -88,14 +79,17 @@ class LocalClient(ControllerClient):
 
     def add_states(self, snapshot: Snapshot, hpas: LocalHpas) -> Snapshot:
         """Add the states and the estimates to the inputs of the diagnosis."""
-        rows = {f"{row.namespace}/{row.name}": row for row in self.build_top(hpas).rows}
+        rows = dict(snapshot.rows or {})
+        for row in self.build_top(hpas).rows:
+            key = f"{row.namespace}/{row.name}"
+            rows[key] = replace(row, left_to_others=rows.get(key, row).left_to_others)
         estimates = {key: local.estimate for key, local in hpas.described.items()}
         return replace(
             snapshot,
             kubernetes_version=hpas.gates.version if hpas.gates else "",
             rows=rows,
             syncs={key: DecidedSync(estimate.inputs) for key, estimate in estimates.items() if estimate is not None},
-            notes=(self.note,),
+            notes=(*snapshot.notes, self.note),
         )
 
     async def _respond(self, url: URL) -> TopResponse | ExplainResponse | ErrorResponse:
@@ -128,78 +122,29 @@ class LocalClient(ControllerClient):
         reader = ClusterReader(self.client, namespace)
         key = f"{namespace}/{name}"
         snapshot = self.mark_unreached(await reader.add_reports(await reader.read_snapshot()))
-        hpas = await describe_hpas(reader, snapshot, self.flags, name)
+        hpas = await describe_hpas(reader, snapshot, self.flags, [key])
         if problem := Availability(hpas.stored.get, None).check_hpa(key):
             return ErrorResponse(problem)
 
         local = hpas.described[key]
         report = build_local_report(snapshot, hpas, key, detailed=detailed)
-        notes = (self.note, describe_unread(local, reader.skipped), _describe_drift(local))
+        notes = (self.note, describe_unread(local, reader.skipped), describe_drift(local))
         return ExplainResponse(key, (report,), __version__, notes=tuple(filter(None, notes)))
 
 
 def build_local_report(snapshot: Snapshot, hpas: LocalHpas, key: str, *, detailed: bool) -> SyncReport:
     """Explain one HPA of `hpas.described`. `detailed` includes the raw inputs of an estimate that agrees."""
     hpa = hpas.stored[key]
-    local = hpas.described[key]
-    estimate = local.estimate
     workload = snapshot.workloads[get_target_key(hpa)]
     now_ns = SystemClock().now().wall_ns
-
-    estimated = None
-    if estimate is not None:
-        not_written = _NOT_SYNCED if local.reported is None else ""
-        logged = LoggedSync.from_record(estimate)
-        estimated = build_report(logged, detailed=detailed, search=True, workload=workload, not_written=not_written)
-    if local.reported is None:
-        return estimated or SyncReport(format_rfc3339_ms(now_ns), None, None, None, f"No decision: {_NOT_SYNCED}.")
-
-    state = local.reported
-    sync = None if estimate is None else DecidedSync(estimate.inputs)
-    causes = diagnose_hpa(Evidence(local.autoscaler, status=hpa.status, workload=workload, sync=sync, now_ns=now_ns))
-    calculation = estimated.explained if estimated else None
-    has_inputs = estimate is not None and _has_inputs_of_status(estimate)
-    agrees = estimate is not None and not state.not_written and _agrees(summarize(estimate), state)
-    explained = explain_status(
-        Facts(local.autoscaler, hpa.status, state, key in snapshot.unreached, get_queries(hpa.metadata).by_metric),
-        causes,
-        arithmetic=calculation.metrics if calculation and has_inputs else (),
-        agreeing=calculation if agrees else None,
+    return build_status_report(
+        hpas.described[key], hpa.status, workload, now_ns, detailed=detailed, has_own_sources=key in snapshot.unreached
     )
-
-    if estimated is not None and agrees:
-        return replace(estimated, scaled_to=state.point.scaled_to, explained=explained, entry=None)
-    point = state.point
-    time = format_rfc3339_ms(now_ns)
-    return SyncReport(time, point.current, point.desired, point.scaled_to, explained.summary, explained=explained)
 
 
 def describe_unread(local: LocalHpa, skipped: Sequence[str] = ()) -> str:
     """Name the inputs that the command could not read, in one note. Return "" if it read all of them."""
     if not local.unread:
         return "; ".join(skipped)
-    subject = "you may not read" if local.is_denied else "this command cannot read"
-    return "; ".join((f"{subject} {', '.join(local.unread)}", *skipped))
-
-
-def _agrees(estimated: HpaState, reported: HpaState) -> bool:
-    outcomes = {(state.point.current, state.point.desired, state.limited_by) for state in (estimated, reported)}
-    return len(outcomes) == 1
-
-
-def _has_inputs_of_status(sync: SyncRecord) -> bool:
-    """Return whether a sync saw the replicas of the stored status, and nearly its metric values."""
-    stored = sync.autoscaler.status
-    metrics = sync.result.status.metrics
-    has_same_values = metrics == stored.metrics or is_minor_change(sync.autoscaler, replace(stored, metrics=metrics))
-    return sync.decision.replicas == stored.replicas_current and has_same_values
-
-
-def _describe_drift(local: LocalHpa) -> str:
-    """Give the present values if the status is behind them, as it is for good once no controller runs."""
-    estimate = local.estimate
-    if estimate is None or local.reported is None or local.unread or not estimate.decision.rescales:
-        return ""
-    if estimate.decision.replicas != local.reported.point.current or _has_inputs_of_status(estimate):
-        return ""
-    return f"the status does not show the present values yet: {format_metric_statuses(estimate.decision.metrics)}"
+    subject = "you lack permission to read" if local.is_denied else "this command cannot read"
+    return "; ".join((f"{subject} {', '.join(local.unread)}, which does not affect the HPA", *skipped))

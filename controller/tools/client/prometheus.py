@@ -25,13 +25,14 @@ from controller.tools.client.client import connect_controller
 from controller.tools.client.options import ControllerLocation
 from controller.tools.client.request import get_json
 from controller.tools.diagnosis.reports import get_field
-from controller.tools.errors import ResponseError, UnreachableError
+from controller.tools.errors import PrometheusDeniedError, ResponseError, UnreachableError
 from controller.tools.introspection.routes.sources import SOURCES_PATH, Sources
 from controller.tools.summary import PATH as TOP_PATH
 from controller.util.text import printable
 
 _HINT: Final = "pass --prometheus-url"
-_WAYS_ON: Final = f"or {_HINT} with an address that you can reach; `create --query --force` needs no Prometheus"
+_DENIED: Final = "you lack permission to reach Prometheus"
+"""It names no permission, because access to Prometheus exposes the series of every namespace."""
 _SUGGESTED_MAX: Final = 5
 _SERVER_NAME: Final = re.compile(r"prometheus|thanos-quer|vmsingle|victoria-metrics-single")
 _OTHER_NAME: Final = re.compile(
@@ -129,17 +130,14 @@ async def open_prometheus(
 
 
 async def _describe_unknown(cluster: ClusterAccess) -> str:
-    """Say why no Prometheus is known, and what the user can do."""
+    """Say why no Prometheus is known, and what the user can do. Raises PrometheusDeniedError."""
     if cluster.is_outdated:
         return f"no Prometheus is known, because {cluster.problem}, or {_HINT}"
 
     try:
         urls = await _list_candidates(cluster)
-    except AuthError:
-        return (
-            "you may not look for Prometheus; ask an administrator for its URL and for the permission to get "
-            f"services/proxy in its namespace, {_WAYS_ON}"
-        )
+    except AuthError as error:
+        raise PrometheusDeniedError(f"{_DENIED}; {_HINT}") from error
     except NotFound:
         urls = []
 
@@ -195,7 +193,7 @@ async def _find_service(cluster: ClusterAccess, url: URL, default_namespace: str
             path = _get_proxy_path(namespace, named[1], url) + url.raw_path.rstrip("/") + "/api/v1/query"
             await cluster.client.get(path, RequestClass.DISCOVERY, query={"query": "1"})
             return {"metadata": {"namespace": namespace, "name": named[1]}}
-    raise UnreachableError(_describe_denied(namespace, named[1], has_headers=has_headers))
+    raise PrometheusDeniedError(_describe_denied(namespace, named[1]))
 
 
 async def _is_resolvable(host: str) -> bool:
@@ -210,13 +208,8 @@ def _get_proxy_path(namespace: str, name: str, url: URL) -> str:
     return path_of("api", "v1", "namespaces", namespace, "services") + f"/{url.scheme}:{name}:{url.port}/proxy"
 
 
-def _describe_denied(namespace: str, name: str, *, has_headers: bool) -> str:
-    """Name the permission that reaches a Service. The service proxy would drop the header of a tenant."""
-    permission = "get services, list pods and get pods/portforward" if has_headers else "get services/proxy"
-    return (
-        f"you may not reach Prometheus at Service {namespace}/{name}; ask an administrator for the permission to "
-        f"{permission} in namespace {namespace}, {_WAYS_ON}"
-    )
+def _describe_denied(namespace: str, name: str) -> str:
+    return f"{_DENIED} at Service {namespace}/{name}; {_HINT} with an address that you can reach"
 
 
 class _Tunnel:
@@ -265,7 +258,7 @@ class _Tunnel:
         query = {**request.query, **{name: str(value) for name, value in (await request.post()).items()}}
         path = self._url.raw_path.rstrip("/") + request.rel_url.raw_path.removeprefix(self._prefix)
         failure = f"Service {self._namespace}/{self._name} has no ready pod that you can reach; {_HINT}"
-        denied = _describe_denied(self._namespace, self._name, has_headers=bool(self._headers))
+        denied = _describe_denied(self._namespace, self._name)
         if self._pod is not None:
             try:
                 connection = self._cluster.connection

@@ -17,6 +17,7 @@ from controller.tools.diagnosis.snapshot import ServedApis, Snapshot, TargetKey,
 from controller.tools.explain.response import LAST_MAX
 from controller.tools.introspection.observers.sync_log import CompressedSync, SyncLog
 from controller.tools.introspection.routes.explain import replay_history
+from controller.tools.summary import is_left_to_others
 from controller.util.timestamps import NANOSECONDS, Now
 
 _REPLAYED_MAX: Final = 20
@@ -98,7 +99,8 @@ async def _gather_evidence(
     snapshot = Snapshot(hpas, workloads=workloads, apis=apis, now_ns=now().wall_ns)
     reported = {}
     for hpa in hpas[:_REPLAYED_MAX]:
-        if hpa.problem is None and (syncs := recent[hpa.key]):
+        syncs = recent[hpa.key]
+        if hpa.problem is None and syncs and not is_left_to_others(syncs[-1].decode().blocked):
             older = sync_log.get_older(hpa.key, syncs[0])
             reported[hpa.key] = await asyncio.to_thread(_diagnose, snapshot, hpa, syncs, older)
     return replace(snapshot, reported=reported)

@@ -50,7 +50,7 @@ class HpaIndex:
         self._hpas = {hpa.key: hpa for hpa in hpas}
         self._rows = snapshot.rows or {}
         self._ranks: dict[Sort, dict[str, float]] = {}
-        findings = diagnose(snapshot)
+        findings = diagnose(replace(snapshot, without_hpa=()))  # Each finding links to the page of an HPA.
         # Shadow mode is not a fault of any HPA, and each explanation mentions it.
         self.findings = [finding for finding in findings if finding.code != Code.SHADOW]
         self.findings_by_key: dict[str, list[Finding]] = defaultdict(list)

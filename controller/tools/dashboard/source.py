@@ -29,20 +29,22 @@ from controller.tools.dashboard.model import (
     OverviewQuery,
 )
 from controller.tools.diagnosis.reader import ClusterReader
-from controller.tools.diagnosis.snapshot import DecidedSync, Snapshot, Workload
+from controller.tools.diagnosis.snapshot import Snapshot, Workload
 from controller.tools.explain.history import select_decision
 from controller.tools.explain.response import LAST_MAX, Explanation
 from controller.tools.introspection.history import NO_CLUSTER, SYNCS_MAX, HpaHistory
-from controller.tools.introspection.observers.sync_log import CompressedSync, SyncLog
-from controller.tools.introspection.routes.explain import build_report, replay_history
+from controller.tools.introspection.observers.summaries import SummaryStore
+from controller.tools.introspection.observers.sync_log import CompressedSync, LoggedSync, SyncLog
+from controller.tools.introspection.reports import build_report, replay_for_diagnosis, summarize_foreign
+from controller.tools.introspection.routes.explain import replay_history
 from controller.tools.localtime import Moment, find_zone, format_local, parse_moment
 from controller.tools.summary import (
     NS_PER_MS,
     HpaState,
     Point,
-    SummaryStore,
     build_point,
     build_rows,
+    is_left_to_others,
 )
 from controller.util.timestamps import Now
 
@@ -95,6 +97,13 @@ def select_range(
     return replace(detail, selected=next((item for item in history.notable if item.at_ms == selected_ms), None))
 
 
+def _build_point(sync: LoggedSync) -> Point:
+    inputs = sync.inputs
+    if is_left_to_others(sync.blocked) and (reported := summarize_foreign(inputs)):
+        return reported.point
+    return build_point(inputs.now.wall_ns, inputs.autoscaler.spec, inputs.observation.pods, inputs.decide(), sync.write)
+
+
 class Timeline:
     """Caches the points of one HPA, so that an update replays only the new syncs. It is not thread-safe."""
 
@@ -122,9 +131,7 @@ class Timeline:
             sync = compressed.decode()
             if sync.inputs.now == self._newest:
                 break
-            spec = sync.inputs.autoscaler.spec
-            pods = sync.inputs.observation.pods
-            added.append(build_point(sync.inputs.now.wall_ns, spec, pods, sync.inputs.decide(), sync.write))
+            added.append(_build_point(sync))
         self._newest = syncs[-1].decode().inputs.now if syncs else None
         self._points = (self._points + added[::-1])[-len(syncs) :] if syncs else []
 
@@ -209,7 +216,9 @@ class LocalSource:
         if hpa is None:
             raise HpaNotFoundError("; ".join((f"HPA {key} not found", *status.notes)))
         findings = index.list_findings(key)
-        detail = Detail([replace(status, notes=status.notes + self._notes)], self._build_row(hpa, index), findings)
+        state = self.summaries.get(key)
+        status = replace(status, notes=status.notes + self._notes, is_estimate=bool(state and state.left_to_others))
+        detail = Detail([status], self._build_row(hpa, index), findings)
         async with self._timeline_lock:
             history = HpaHistory(self.sync_log, key, *await self._get_events(hpa), SYNCS_MAX)
             workload = await self._get_workload(key, history.syncs[-1]) if history.syncs else Workload()
@@ -230,17 +239,18 @@ class LocalSource:
             gathered = await self._evidence.get(suspects)
             # The rules compare the evidence with the time at which it was read, so that waiting pods do not age.
             evidence = replace(gathered or Snapshot((), now_ns=now.wall_ns), hpas=hpas)
-            evidence = replace(evidence, from_apis=self.from_apis, configured=self.configured)
+            foreign = frozenset(hpa.key for hpa, state in snapshot if state and state.left_to_others)
+            evidence = replace(evidence, foreign=foreign, from_apis=self.from_apis, configured=self.configured)
             syncs = self.sync_log.get_latest({hpa.key for hpa in suspects[:_DIAGNOSED_MAX]})
 
             def build() -> HpaIndex:
                 rows = build_rows(snapshot, now.wall_ns, self.period_s, duplicates)
-                decided = [DecidedSync(sync.decode().inputs) for sync in syncs]
+                decided = [replay_for_diagnosis(sync.decode()) for sync in syncs]
                 return HpaIndex(
                     replace(
                         evidence,
                         rows={f"{row.namespace}/{row.name}": row for row in rows},
-                        syncs={sync.hpa.key: sync for sync in decided},
+                        syncs={sync.hpa.key: sync for sync in decided if sync is not None},
                     )
                 )
 

@@ -2,7 +2,7 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from controller.api import conditions
@@ -11,9 +11,11 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Scale
 from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Autoscaler, Gates, has_value_target
+from controller.tools.diagnosis.capacity import RAISE_MAXIMUM
 from controller.tools.diagnosis.codes import Code, Link, Trait
 from controller.tools.diagnosis.finding import Finding, Snippet, format_count, format_target, suggest_safeguard
 from controller.tools.diagnosis.metrics_apis import explain_api_error
+from controller.tools.diagnosis.outcomes import HOW_TO_TELL
 from controller.tools.diagnosis.pods import is_starting
 from controller.tools.diagnosis.remedies import Remedy
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, ServedApis, TargetKey, Workload, get_target_key
@@ -22,6 +24,7 @@ from controller.tools.holds import list_loads
 from controller.tools.shell import kubectl
 from controller.tools.summary import Row
 from controller.util.timestamps import NANOSECONDS
+from controller.util.version import PROGRAM
 
 Hpas = Sequence[HorizontalPodAutoscaler]
 
@@ -128,8 +131,9 @@ def _locate(name: str, location: str | None) -> str:
     return f"{name} ({location})" if location else name
 
 
-def check_gates(hpas: Hpas, gates: Gates) -> Iterator[Finding]:
+def check_gates(hpas: Hpas, gates: Gates, foreign: Collection[str] = ()) -> Iterator[Finding]:
     """Report HPAs that use a feature whose gate is disabled in the controller."""
+    hpas = [hpa for hpa in hpas if hpa.key not in foreign]
     for gate, is_enabled, feature, is_used in (
         ("HPAScaleToZero", gates.can_scale_from_zero, "minReplicas: 0", _allows_zero),
         ("HPAConfigurableTolerance", gates.configurable_tolerance, "a custom tolerance", _sets_tolerance),
@@ -166,7 +170,7 @@ def check_writes(
     blocked: defaultdict[str, list[str]] = defaultdict(list)
     synced = [hpa.key for hpa in hpas if hpa.key in rows]
     for key in synced:
-        blocked[rows[key].not_written].append(key)
+        blocked[rows[key].left_to_others or rows[key].not_written].append(key)
     for key in blocked["foreign-writer"]:
         text = "another controller is updating this HPA, so hpa-controller skips it"
         yield Finding(Code.FOREIGN_WRITER, text, _DISABLE_BUILT_IN, about=key)
@@ -192,11 +196,16 @@ def check_writes(
         yield Finding(Code.TWIN_WRITER, text, remedy, about=_CONTROLLER, hpas=keys, snippet=snippet)
 
 
-def check_syncing(unsynced: Mapping[str, str]) -> Iterator[Finding]:
+def check_syncing(unsynced: Mapping[str, str], status_writes: Mapping[str, tuple[str, int]]) -> Iterator[Finding]:
     """Report HPAs that no controller syncs."""
     if unsynced:
         text = f"no controller syncs {format_count('HPA', unsynced)}: {next(iter(unsynced.values()))}"
         remedy = "start hpa-controller with shadow=false, or enable the HPA controller of kube-controller-manager"
+        if any(manager != PROGRAM for key, (manager, _) in status_writes.items() if key in unsynced):
+            remedy = (
+                "check that kube-controller-manager runs its HPA controller, or ask the cluster's provider; "
+                'if you disabled it on purpose, finish the guide "Replace the built-in controller"'
+            )
         yield Finding(Code.NOT_SYNCED, text, remedy, about="HPA controller", hpas=tuple(unsynced))
 
 
@@ -222,7 +231,7 @@ def check_at_max(
     hpas: Hpas, now_ns: int, findings: Sequence[Finding], rows: Mapping[str, Row] | None = None
 ) -> Iterator[Finding]:
     """Report HPAs that maxReplicas has limited for a long time, unless a higher maximum would not help."""
-    explained = {finding.about for finding in findings if finding.code.inflates}
+    explained = {finding.about for finding in findings if finding.code.inflates or finding.code is Code.PINNED_AT_MAX}
     explained |= {key for key, row in (rows or {}).items() if row.limited_by == "paused"}
     for hpa in hpas:
         limited = hpa.status.condition(conditions.SCALING_LIMITED)
@@ -232,7 +241,7 @@ def check_at_max(
         since_ns = now_ns - max(limited.changed_ns, hpa.status.last_scale_ns or 0)
         if hpa.status.replicas_current >= hpa.spec.replicas_max and since_ns >= _PINNED_NS and hpa.key not in explained:
             text = f"limited by maxReplicas {hpa.spec.replicas_max} for {format_duration(since_ns)}"
-            remedy = "if more replicas lower the metric, raise maxReplicas"
+            remedy = f"{RAISE_MAXIMUM}; otherwise, the HPA runs to any maximum; {HOW_TO_TELL}"
             if any(
                 has_value_target(metric) or resource_name(metric) == "memory" for metric in list_loads(hpa.spec.metrics)
             ):

@@ -96,7 +96,7 @@ class Code(StrEnum):
     REQUEST_MISSING = "request-missing", Fix.DECISION, "metric"
     REQUESTS_ZERO = "requests-zero", Fix.DECISION, "metric"
     INJECTED_CONTAINER = "injected-container", Fix.DECISION, "metric"
-    SCALED_OBJECT_FAILING = "scaled-object-failing", Fix.DECISION, "metric"
+    SCALED_OBJECT_FAILING = "scaled-object-failing", Fix.DECISION, "metric", Trait.QUOTES_TARGET
     OTHER_ADAPTER = "other-adapter", Fix.DECISION, "metric"
     SAMPLES_MISSING = "samples-missing", Fix.DECISION, "metric"
     METRICS_OUTAGE = "metrics-outage", Fix.DECISION, "metric"

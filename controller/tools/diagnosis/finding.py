@@ -131,10 +131,11 @@ class ReportedFinding(msgspec.Struct, frozen=True, kw_only=True):
         remedy = permissions.reword(self.remedy, self.code, (self.about, *self.hpas), self.commands)
         return replace(self, remedy=remedy, snippet=format_commands(*self.commands) or self.snippet)
 
-    def format_fix(self) -> list[str]:
-        """Return the line with the remedy, followed by the snippet's lines, which are indented by two spaces."""
+    def format_fix(self, key: str = "") -> list[str]:
+        """Return the line with the remedy, followed by the snippet's lines, indented. `key` names the HPA."""
         if self.needs_review:
-            return [f"next step: {mention(kubectl('hpa', 'doctor'))} examines the series in Prometheus"]
+            doctor = kubectl("hpa", "doctor", key or self.about)
+            return ["next step: examine the series in Prometheus", f"  {format_commands(doctor)}"]
         remedy = [f"fix: {self.remedy}"] if self.remedy else []
         return [*remedy, *(f"  {line}" for line in self.snippet.splitlines())]
 

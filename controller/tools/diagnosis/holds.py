@@ -43,7 +43,7 @@ def check_ignored_pauses(
         manager, _ = status_writes.get(hpa.key, ("", 0))
         is_ignored = manager not in ("", PROGRAM)
         if from_apis is not None:  # hpa-controller answered, and it knows better than an old status.
-            is_ignored = hpa.key in rows and rows[hpa.key].is_left_to_others
+            is_ignored = hpa.key in rows and bool(rows[hpa.key].left_to_others)
         if is_ignored:
             text = f"the annotation {PREFIX}pause has no effect, because hpa-controller does not scale this HPA"
             remedy = "to keep the count, set minReplicas and maxReplicas to the same value"

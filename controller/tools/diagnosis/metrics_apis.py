@@ -8,12 +8,13 @@ from typing import Final
 
 from controller.api.annotations import get_queries
 from controller.api.conditions import SCALING_ACTIVE
-from controller.api.metrics_apis import METRICS_APIS, MetricsApi
+from controller.api.metrics_apis import EMPTY_QUERY, METRICS_APIS, MetricsApi
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import ExternalMetric, MetricSpec, ObjectMetric, PodsMetric, get_source_name
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.ecosystem import KEDA, METRICS_SERVER, find_tool
 from controller.tools.diagnosis.finding import Finding, Snippet, format_count
+from controller.tools.diagnosis.keda import is_keda_metric
 from controller.tools.diagnosis.remedies import Remedy
 from controller.tools.diagnosis.snapshot import ApiProvider, ServedApis
 from controller.tools.shell import kubectl
@@ -28,7 +29,12 @@ _UNKNOWN_METRIC: Final = "could not find the metric"
 _EMPTY_RESULT: Final = "no metrics returned from"
 
 _KEDA_VERSION: Final = "external.metrics.k8s.io/v1beta1"
-_EXAMINE_QUERY: Final = Remedy("examine the query's series", (kubectl("hpa", "doctor", "--prometheus-url", "URL"),))
+_CHECK_SERVER: Final = Remedy(
+    "only hpa-controller runs the query in the annotation; check that it serves this metrics API (the chart value "
+    "metricsApi.enabled)"
+)
+_CHECK_QUERY: Final = Remedy("run the query in Grafana or Prometheus, and check its series name and each label matcher")
+_OWN_SERVICE_SUFFIX: Final = "-metrics-api"
 _INSECURE_TLS: Final = "--kubelet-insecure-tls"
 _NO_READY_PODS: Final = ("MissingEndpoints", "EndpointsNotFound")
 _CERTIFICATE_FAULTS: Final = {
@@ -56,11 +62,12 @@ def check_metrics_apis(
     from_apis: Sequence[str] | None = None,
     unreached: Collection[str] = (),
     configured: Mapping[str, Collection[str]] | None = None,
+    foreign: Collection[str] = (),
 ) -> Iterator[Finding]:
     """Report each metrics API that HPAs need but that is missing or unavailable."""
 
     def list_metrics_without_query(hpa: HorizontalPodAutoscaler) -> tuple[MetricSpec, ...]:
-        if from_apis is None:
+        if from_apis is None or hpa.key in foreign:
             return hpa.spec.metrics
         queried = {*get_queries(hpa.metadata).by_metric, *(configured or {}).get(hpa.namespace, ())}
         return tuple(metric for metric in hpa.spec.metrics if not _has_query(metric, queried))
@@ -69,7 +76,11 @@ def check_metrics_apis(
         if any(version in apis.versions and version not in apis.unavailable for version in api.versions):
             continue
         users = (hpa for hpa in hpas if api.is_used_by(list_metrics_without_query(hpa)))
-        keys = tuple(hpa.key for hpa in users if _needs(hpa, api, apis, from_apis, is_unreached=hpa.key in unreached))
+        keys = tuple(
+            hpa.key
+            for hpa in users
+            if hpa.key in foreign or _needs(hpa, api, apis, from_apis, is_unreached=hpa.key in unreached)
+        )
         if not keys:
             continue
         code = Code.API_MISSING
@@ -126,9 +137,12 @@ def _fix_unavailable(version: str, reason: str, provider: ApiProvider | None) ->
         return f"{provider} does not exist; install its program again, which also replaces this APIService", ""
     logs = provider.logs_command
     if not reason.startswith(_NO_READY_PODS):
+        port = "the pods' port"
+        if provider.name.endswith(_OWN_SERVICE_SUFFIX):
+            port += " (the chart value metricsApi.port)"
         remedy = (
-            f"the API server gets no valid response from {provider}; read its log. After a timeout, allow traffic "
-            "from the control plane to the pods' port in firewalls and network policies, or run the pods with "
+            f"APIService {api_service} gets no valid response from {provider}; read its log. After a timeout, allow "
+            f"traffic from the control plane to {port} in firewalls and network policies, or run the pods with "
             "hostNetwork. After a 401 or 403, check the API server's --requestheader-* and --proxy-client-* flags"
         )
         return remedy, (logs,)
@@ -164,9 +178,7 @@ def check_keda_provider(hpas: Sequence[HorizontalPodAutoscaler], apis: ServedApi
 
 
 def _is_taken_from_keda(metric: MetricSpec, provider: ApiProvider) -> bool:
-    selector = metric.metric.selector if isinstance(metric, ExternalMetric) else None
-    is_of_keda = selector is not None and KEDA.source_keys[0] in dict(selector.match_labels)
-    return is_of_keda and find_tool(provider.name) is not KEDA
+    return is_keda_metric(metric) and find_tool(provider.name) is not KEDA
 
 
 def _suggest_keda(provider: ApiProvider) -> str:
@@ -187,19 +199,15 @@ def explain_api_error(
         name = get_source_name(metric)
         api = _find_api(metric)
         version = next((version for version in api.versions if version in apis.versions), None) if api else None
-        if (
-            api is None
-            or version is None
-            or not re.search(rf"(metric|failed to get) (\S+/)?{re.escape(name)}[ /:]", f"{error} ")
-        ):
+        if api is None or version is None or not is_named_in(metric, error):
             continue
-        if suggest_query_fix(metric, error, annotated).text:
-            return "", Remedy()  # The API never lists such a metric, and the review of the query has the next step.
-
-        # Discovery lists the API, so a 404 is about the metric.
-        remedy = Remedy() if any(text in error for text in NOT_INSTALLED) else suggest_fix(metric, error)
         provider = apis.providers.get(version)
         evidence = f"; {provider} serves {api.group}" if provider else ""
+        remedy = suggest_query_fix(metric, error, annotated)
+        if remedy.text:
+            return evidence, remedy  # The API never lists such a metric.
+        # Discovery lists the API, so a 404 is about the metric.
+        remedy = Remedy() if any(text in error for text in NOT_INSTALLED) else suggest_fix(metric, error)
         is_keda = provider is not None and find_tool(provider.name) is KEDA
         if provider and _is_taken_from_keda(metric, provider):
             return f"{evidence}, but the metric belongs to KEDA", Remedy(_suggest_keda(provider))
@@ -216,9 +224,25 @@ def explain_api_error(
     return "", Remedy()
 
 
-def suggest_query_fix(metric: MetricSpec, error: str, annotated: Collection[str]) -> Remedy:
-    """Return the next step if the error is the empty result of a query in the HPA's annotation."""
-    return _EXAMINE_QUERY if _has_query(metric, annotated) and _EMPTY_RESULT in error else Remedy()
+def is_named_in(metric: MetricSpec, error: str) -> bool:
+    """Return whether an HPA controller's error is about a metric."""
+    return bool(re.search(rf"(metric|failed to get) (\S+/)?{re.escape(get_source_name(metric))}[ /:]", f"{error} "))
+
+
+def is_empty_query(error: str, *, has_own_sources: bool) -> bool:
+    """Return whether an error proves that a query ran without a result. Any adapter can cause upstream's error."""
+    return EMPTY_QUERY in error or (has_own_sources and _EMPTY_RESULT in error)
+
+
+def suggest_query_fix(
+    metric: MetricSpec, error: str, annotated: Collection[str], *, has_own_sources: bool = False
+) -> Remedy:
+    """Return the next step if a metric with a query in the HPA's annotation has no result."""
+    if not _has_query(metric, annotated):
+        return Remedy()
+    if is_empty_query(error, has_own_sources=has_own_sources):
+        return _CHECK_QUERY
+    return _CHECK_SERVER if _EMPTY_RESULT in error or _UNKNOWN_METRIC in error else Remedy()
 
 
 def suggest_fix(metric: MetricSpec, error: str, origin: str = "") -> Remedy:

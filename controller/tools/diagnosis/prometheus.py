@@ -21,19 +21,21 @@ from controller.api.spec import (
     get_source_name,
     has_value_target,
 )
+from controller.api.status import Status
 from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.patterns import is_allowed_pattern
 from controller.metrics.prometheus.promql.queries import restrict_to_namespace
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, format_resource_type
-from controller.tools.diagnosis.metrics_apis import NOT_INSTALLED
+from controller.tools.diagnosis.metrics_apis import NOT_INSTALLED, is_empty_query, is_named_in, suggest_query_fix
 from controller.tools.diagnosis.reports import get_field
-from controller.tools.diagnosis.snapshot import DecidedSync, Review
+from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, DecidedSync, Review, Workload
 from controller.tools.diagnosis.spec import ANNOTATIONS_PATH
-from controller.tools.formatting import describe_source, format_replicas, metric_name, resource_name
+from controller.tools.formatting import describe_source, format_promql, format_replicas, metric_name, resource_name
 from controller.tools.holds import find_holds, is_empty
 from controller.tools.query_shape import VALUE_ON_SUM, MetricSelector, QueryShape
 from controller.tools.shell import Command, kubectl
+from controller.tools.status import summarize_status
 from controller.util.timestamps import NANOSECONDS
 
 _NamedMetric = PodsMetric | ObjectMetric | ExternalMetric
@@ -133,6 +135,46 @@ def _suggest_replacement(hpa: Autoscaler, metric: _NamedMetric, query: str) -> C
         return None
     kept = MetricSelector(selector.name, tuple(item for item in selector.matchers if item not in refused))
     return build_replace_command(hpa.namespace, target, metric.metric.name, f"--metric={kept}")
+
+
+def list_annotated_queries(metadata: Mapping[str, Any]) -> Mapping[str, str]:
+    """Return the queries in the annotation of an HPA with this metadata, by metric name."""
+    written = get_field(metadata, "annotations", dict).get(ANNOTATION)
+    return read_queries(written).by_metric if isinstance(written, str) else {}
+
+
+def check_empty_queries(
+    hpa: Autoscaler,
+    status: Status,
+    metadata: Mapping[str, Any],
+    workload: Workload = UNKNOWN_WORKLOAD,
+    sync: DecidedSync | None = None,
+    *,
+    has_own_sources: bool = False,
+) -> Iterator[Finding]:
+    """Show the annotated query that the status calls empty, to a user who can reach only the HPA."""
+    if sync is not None and any(reading.queries for reading in sync.inputs.observation.readings):
+        return  # `check_readings` knows the query as it was sent.
+
+    queries = list_annotated_queries(metadata)
+    state = summarize_status(hpa, status, 0, workload.hpa_warnings) if queries else None
+    error = state.error if state else ""
+    if not is_empty_query(error, has_own_sources=has_own_sources):
+        return
+
+    for metric in hpa.metrics:
+        remedy = suggest_query_fix(metric, error, queries, has_own_sources=has_own_sources).text
+        if not (remedy and is_named_in(metric, error)):
+            continue
+        with suppress(PromqlError):
+            sent = restrict_to_namespace(queries[get_source_name(metric)], hpa.namespace).text
+            yield Finding(
+                Code.PROMETHEUS_NO_DATA,
+                f"the query for {metric_name(metric)} in the HPA's annotation returned no data",
+                f"{remedy}; with the default namespace label, it is sent as this PromQL",
+                snippet=format_promql(sent),
+                metric=metric_name(metric),
+            )
 
 
 def check_readings(sync: DecidedSync) -> Iterator[Finding]:

@@ -27,7 +27,7 @@ from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.request import path_of
 from controller.kube.scale import WATCHED, ScaleClient
-from controller.tools.diagnosis import reports
+from controller.tools.diagnosis import keda, reports
 from controller.tools.diagnosis.ecosystem import HELM, find_origin
 from controller.tools.diagnosis.reports import get_field
 from controller.tools.diagnosis.snapshot import (
@@ -131,10 +131,15 @@ class ClusterReader:
     async def add_reports(self, snapshot: Snapshot) -> Snapshot:
         """Add the events, the other autoscalers and the custom resources that concern the snapshot's targets."""
         workloads = dict(snapshot.workloads)
-        rescales, warnings = [
-            await self._list_events(selector) for selector in ("reason=SuccessfulRescale", "type=Warning")
-        ]
+        rescales = await self._list_events("reason=SuccessfulRescale") if workloads else {}
+        scalings = await self._list_events("reason=ScalingReplicaSet") if rescales else {}
         autoscalers = await self._list_autoscalers()
+        warnings = await self._list_events("type=Warning") if workloads or autoscalers else {}
+        by_workload: defaultdict[_Subject, list[reports.OtherAutoscaler]] = defaultdict(list)
+        for item in autoscalers:
+            events = warnings.get((item.namespace, (item.kind, item.name)), ())
+            by_workload[item.namespace, item.target].append(replace(item, warnings=tuple(events)))
+        metadata = {hpa.key: msgspec.json.decode(hpa.metadata) for hpa in snapshot.hpas}
 
         async def complete(key: TargetKey, hpa: HorizontalPodAutoscaler) -> None:
             _, kind, namespace, name = key
@@ -147,17 +152,27 @@ class ClusterReader:
             )
             workloads[key] = replace(
                 workload,
-                autoscalers=tuple(autoscalers[namespace, (kind, name)]),
+                autoscalers=tuple(by_workload[namespace, (kind, name)]),
                 pods=pods,
                 warnings=tuple(warnings.get((namespace, (kind, name)), ())),
                 rescales=tuple(rescales.get((namespace, ("HorizontalPodAutoscaler", hpa.name)), ())),
                 hpa_warnings=tuple(warnings.get((namespace, ("HorizontalPodAutoscaler", hpa.name)), ())),
-                hpa_metadata=msgspec.json.decode(hpa.metadata),
+                hpa_metadata=metadata[hpa.key],
+                keda_warnings=tuple(warnings.get((namespace, (keda.KIND, keda.get_owner_name(metadata[hpa.key]))), ())),
+                scalings=tuple(scalings.get((namespace, (kind, name)), ())),
             )
 
         owners = {get_target_key(hpa): hpa for hpa in snapshot.hpas if hpa.problem is None}
         await asyncio.gather(*(complete(key, hpa) for key, hpa in owners.items() if key in workloads))
-        return replace(snapshot, workloads=workloads)
+
+        with_hpa = {(hpa.namespace, keda.get_owner_name(metadata[hpa.key])) for hpa in snapshot.hpas}
+        scaled_objects = (item for items in by_workload.values() for item in items if item.kind == keda.KIND)
+        without_hpa = [item for item in scaled_objects if (item.namespace, item.name) not in with_hpa]
+        return replace(snapshot, workloads=workloads, without_hpa=without_hpa)
+
+    async def read_scaled_objects(self) -> Sequence[reports.OtherAutoscaler]:
+        """Return the ScaledObjects with their Warning events."""
+        return (await self.add_reports(Snapshot(()))).without_hpa
 
     async def read_events(self, name: str) -> tuple[list[PostedEvent], str]:
         """Return the Events of the HPA `name`, and the reason that some or all are missing, or ""."""
@@ -205,6 +220,15 @@ class ClusterReader:
                             unavailable[version] = str(error)
         return ServedApis(served, unavailable, providers, metrics)
 
+    async def read_providers(self) -> dict[str, str]:
+        """Return the `namespace/name` of the Service behind each family's metrics API, as far as it can be read."""
+        providers = {}
+        for api in METRICS_APIS:
+            for version in reversed(api.versions):
+                if provider := _decode_provider(await self._read_api_service(version)):
+                    providers[api.family] = f"{provider.namespace}/{provider.name}"
+        return providers
+
     async def _list_events(self, selector: str) -> dict[_Subject, list[PostedEvent]]:
         """Return the events that match a field selector by subject, oldest first, or nothing after an error."""
         events: defaultdict[_Subject, list[PostedEvent]] = defaultdict(list)
@@ -218,17 +242,16 @@ class ClusterReader:
             events[get_field(raw, "metadata.namespace", str), (kind, name)].append(reports.decode_event(raw))
         return {subject: sorted(found, key=lambda event: event.last_ns) for subject, found in events.items()}
 
-    async def _list_autoscalers(self) -> defaultdict[_Subject, list[reports.OtherAutoscaler]]:
-        """Return the VerticalPodAutoscalers and ScaledObjects by workload."""
-        found: defaultdict[_Subject, list[reports.OtherAutoscaler]] = defaultdict(list)
+    async def _list_autoscalers(self) -> list[reports.OtherAutoscaler]:
+        """Return the VerticalPodAutoscalers and ScaledObjects."""
+        found = []
         for kind, (group, version, plural) in _AUTOSCALERS.items():
             if self._is_controller and kind == "ScaledObject":  # Their triggers can hold credentials.
                 continue
             try:
                 for raw in await self._list_reports(("apis", group, version), plural):
-                    namespace, name = (get_field(raw, f"metadata.{key}", str) for key in ("namespace", "name"))
-                    workload, autoscaler = reports.decode_autoscaler(raw, kind, name)
-                    found[namespace, workload].append(autoscaler)
+                    _, autoscaler = reports.decode_autoscaler(raw, kind, get_field(raw, "metadata.name", str))
+                    found.append(autoscaler)
             except NotFound:
                 pass
             except ApiError as error:
@@ -420,4 +443,5 @@ def _add_object(workload: Workload, raw: dict[str, Any]) -> Workload:
         writer=writer,
         written_ns=written_ns or reports.get_time_ns(metadata, "creationTimestamp"),
         faults=reports.list_faults(raw),
+        removed_first=reports.find_removed_first(raw),
     )

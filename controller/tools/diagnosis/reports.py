@@ -42,12 +42,20 @@ class OtherAutoscaler(msgspec.Struct, frozen=True):
     Attributes:
         resources: The resources whose requests a VPA changes.
         faults: The conditions that report a fault.
+        target: The kind and name of the workload.
+        conditions: The status of each condition, by type.
+        warnings: The Warning events of a ScaledObject, oldest first.
     """
 
     kind: str
     name: str
     resources: frozenset[str] = frozenset()
     faults: tuple[str, ...] = ()
+    namespace: str = ""
+    target: tuple[str, str] = ("", "")
+    created_ns: int = 0
+    conditions: Mapping[str, str] = {}
+    warnings: tuple[PostedEvent, ...] = ()
 
 
 def get_field(value: Any, path: str, kind: type[_T]) -> _T:
@@ -132,6 +140,13 @@ def find_applied_replicas(metadata: Mapping[str, Any]) -> tuple[str, bool]:
     return "kubectl" if "replicas" in get_field(content, "spec", dict) else "", False
 
 
+def find_removed_first(raw: Any) -> str:
+    """Return a Deployment's maxUnavailable if it has no surge, and otherwise "0"."""
+    update = get_field(raw, "spec.strategy.rollingUpdate", dict)
+    amount = str(update.get("maxUnavailable"))
+    return amount if update.get("maxSurge") in (0, "0%") and re.fullmatch("[0-9]{1,10}%?", amount) else "0"
+
+
 def find_status_writer(body: bytes) -> tuple[str, int]:
     """Return the field manager that last wrote an HPA's status, and when, or ("", 0). Raises `DecodeError`."""
     writes = decode_autoscaler_object(body).status_writes
@@ -169,4 +184,10 @@ def decode_autoscaler(raw: Any, kind: str, name: str) -> tuple[tuple[str, str], 
         for resource in get_field(policy, "controlledResources", list) or ("cpu", "memory")
     )
     target = get_field(reference, "kind", str) or "Deployment", get_field(reference, "name", str)
-    return target, OtherAutoscaler(kind, name, resources, list_faults(raw))
+    conditions = {
+        get_field(item, "type", str): get_field(item, "status", str)
+        for item in get_field(raw, "status.conditions", list)
+    }
+    namespace = get_field(raw, "metadata.namespace", str)
+    created_ns = get_time_ns(raw, "metadata.creationTimestamp")
+    return target, OtherAutoscaler(kind, name, resources, list_faults(raw), namespace, target, created_ns, conditions)

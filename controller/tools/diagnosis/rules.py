@@ -20,8 +20,10 @@ from typing import Any, Final
 from msgspec.structs import asdict, replace
 
 from controller.tools.diagnosis import (
+    capacity,
     cluster,
     holds,
+    keda,
     metrics_apis,
     pods,
     prometheus,
@@ -36,7 +38,6 @@ from controller.tools.diagnosis.ecosystem import Origin, find_origin
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, Evidence, Snapshot
 from controller.tools.errors import describe_bug
-from controller.tools.summary import Row
 
 _SET_INPUTS: Final = (*Snapshot.__struct_fields__, "rejected")
 
@@ -66,6 +67,7 @@ CLUSTER_RULES: Final = declare_rules(
     cluster.check_selectors,
     metrics_apis.check_metrics_apis,
     metrics_apis.check_keda_provider,
+    keda.check_without_hpa,
     cluster.check_gates,
     cluster.check_shards,
     cluster.check_writes,
@@ -91,6 +93,8 @@ HPA_RULES: Final = declare_rules(
     prometheus.check_query_annotation,
     workload.check_foreign_pods,
     workload.check_resources,
+    capacity.check_container_limits,
+    keda.check_owner,
     workload.check_other_writers,
     workload.check_other_adapters,
     pods.check_samples,
@@ -99,15 +103,18 @@ HPA_RULES: Final = declare_rules(
     writes.check_synced,
     writes.check_rejected,
     writes.check_reverted,
+    writes.check_dropped,
     pods.check_pod_count,
     pods.check_ready_pods,
     pods.check_pod_states,
     syncs.check_outage,
     syncs.check_injected_usage,
+    prometheus.check_empty_queries,
     prometheus.check_readings,
     syncs.check_values,
     syncs.check_inflation,
     symptoms.check_progress,
+    capacity.check_held_at_max,
     symptoms.check_reversals,
 )
 """Rules about one HPA. Within a link, their order is the order of the findings."""
@@ -164,19 +171,9 @@ def diagnose(snapshot: Snapshot) -> list[Finding]:
             # Only a sync shows whether a safeguard excluded the foreign pods, or why the count reversed.
             covered |= {Code.FOREIGN_PODS, Code.FLAPPING, *(item.code for item in reported)}
         findings += (replace(item, about=hpa.key) for item in own if item.code not in covered)
-    findings = [item for item in findings if not _is_hypothetical(item, (snapshot.rows or {}).get(item.about))]
     findings = prometheus.apply_reviews(findings, snapshot.reviews)
     findings = _drop_superseded(_run_on_set(SYMPTOM_RULES, inputs, _drop_superseded(findings)))
     return sorted(findings, key=lambda finding: (finding.severity != "problem", finding.about, finding.rank))
-
-
-def _is_hypothetical(finding: Finding, row: Row | None) -> bool:
-    """Return whether a finding is about the effect of an extension that the active controller ignores."""
-    if row is None:
-        return False
-    if finding.code is Code.PAUSED:
-        return row.is_left_to_others
-    return finding.code is Code.FAR_FROM_TARGET and row.is_hypothetical
 
 
 def _run(rules: Sequence[DiagnosisRule], inputs: Mapping[str, Any], findings: list[Finding]) -> list[Finding]:

@@ -26,6 +26,7 @@ from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.remedies import ALL_PERMISSIONS, Permissions
 from controller.tools.diagnosis.reports import OtherAutoscaler, find_pod_fault, get_time_ns, has_crashed
 from controller.tools.shell import Command, kubectl
+from controller.tools.status import drop_extension_conditions
 from controller.tools.summary import Row, find_deciding_metric
 
 Limits = Mapping[str, Mapping[str, int]]
@@ -100,6 +101,9 @@ class Workload(msgspec.Struct, frozen=True, kw_only=True):
         warnings: The Warning events of the workload, oldest first.
         rescales, hpa_warnings, hpa_metadata: The SuccessfulRescale events, the Warning events and the metadata of the
             workload's HPA.
+        keda_warnings: The Warning events of the ScaledObject that owns that HPA, oldest first.
+        scalings: The ScalingReplicaSet events of a Deployment, oldest first.
+        removed_first: The number or percentage of pods that a rolling update removes before it adds any.
     """
 
     exists: bool | None = None
@@ -122,6 +126,9 @@ class Workload(msgspec.Struct, frozen=True, kw_only=True):
     warnings: tuple[PostedEvent, ...] = ()
     rescales: tuple[PostedEvent, ...] = ()
     hpa_warnings: tuple[PostedEvent, ...] = ()
+    keda_warnings: tuple[PostedEvent, ...] = ()
+    scalings: tuple[PostedEvent, ...] = ()
+    removed_first: str = "0"
     hpa_metadata: Mapping[str, Any] | None = None
     has_listed_pods: bool = False
 
@@ -208,6 +215,7 @@ class Evidence(msgspec.Struct, frozen=True):
         origin: The tool or operator that generates the HPA. `diagnose_hpa` derives it from `metadata`.
         metadata: The metadata of an HPA in a cluster.
         now_ns: The wall time of the diagnosis. With a sync, it is the time of that sync.
+        has_own_sources: Whether `status` comes from an hpa-controller that could not be reached.
     """
 
     hpa: Autoscaler
@@ -220,6 +228,7 @@ class Evidence(msgspec.Struct, frozen=True):
     metadata: Mapping[str, Any] | None = None
     now_ns: int | None = None
     older: Sequence[DecidedSync] = ()
+    has_own_sources: bool = False
 
 
 class MetricReading(msgspec.Struct, frozen=True):
@@ -272,6 +281,8 @@ class Snapshot(msgspec.Struct, frozen=True):
         skipped: One message for each input that could not be read.
         notes: The assumptions behind the diagnosis.
         status_writes: The field manager and the Unix time of the last status write, by key.
+        without_hpa: The ScaledObjects for which KEDA has created no HPA.
+        foreign: The keys of the HPAs that a reachable hpa-controller leaves to another controller.
         unreached: The keys of the HPAs that were last synced by an hpa-controller that could not be reached.
         may_run: Whether that hpa-controller may still be running.
         gaps: The links that could not be checked for one HPA, with the reason, by key.
@@ -301,6 +312,8 @@ class Snapshot(msgspec.Struct, frozen=True):
     skipped: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     status_writes: Mapping[str, tuple[str, int]] = {}
+    without_hpa: Sequence[OtherAutoscaler] = ()
+    foreign: frozenset[str] = frozenset()
     unreached: frozenset[str] = frozenset()
     may_run: bool = False
     gaps: Mapping[str, Mapping[Link, str]] = {}
@@ -319,7 +332,17 @@ class Snapshot(msgspec.Struct, frozen=True):
         # An HPA without a uid comes from a file, and that file is the place to change it.
         metadata = manifest["metadata"] if manifest and hpa.uid else None
         workload = self.workloads.get(get_target_key(hpa))
-        return Evidence(autoscaler, manifest, hpa.status, workload, sync, metadata=metadata, now_ns=self.now_ns)
+        status = drop_extension_conditions(hpa.status) if hpa.key in self.foreign else hpa.status
+        return Evidence(
+            autoscaler,
+            manifest,
+            status,
+            workload,
+            sync,
+            metadata=metadata,
+            now_ns=self.now_ns,
+            has_own_sources=hpa.key in self.unreached,
+        )
 
 
 def get_target_key(hpa: Autoscaler | HorizontalPodAutoscaler) -> TargetKey:

@@ -6,6 +6,7 @@ from itertools import pairwise, takewhile
 from typing import Final
 
 from controller.api.conditions import SCALING_LIMITED
+from controller.tools.diagnosis.capacity import RAISE_MAXIMUM, describe_excess_usage, suggest_at_max
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.holds import END_PAUSE, suggest_resume
@@ -25,7 +26,7 @@ _REBOUND_SYNCS: Final = 3
 """A jump in demand within this time and this many syncs after a scale-down suggests that the scale-down caused it."""
 _LIMITED_REASONS: Final = {1: ("TooManyReplicas", "ScaleUpLimit"), -1: ("ScaleDownLimit",)}
 _HOLDS: Final = {
-    "max": ("maxReplicas allows no more", "if more replicas lower the metric, raise maxReplicas"),
+    "max": ("maxReplicas allows no more", RAISE_MAXIMUM),
     "rate": ("a scaling policy limits the change", "relax the policies in spec.behavior"),
     "window": ("a stabilization window keeps the count", "shorten stabilizationWindowSeconds in spec.behavior"),
     "extension": ("an hpa-controller.io annotation keeps the count", "remove the annotation if it is not needed"),
@@ -67,6 +68,9 @@ def check_progress(sync: DecidedSync, earlier: Sequence[DecidedSync], findings: 
         return
     if any(item.code.inflates for item in findings):
         remedy = ""  # More replicas could make it worse.
+    elif limit == "max":
+        reason = ", and ".join(filter(None, (reason, describe_excess_usage(sync))))
+        remedy = suggest_at_max(sync)
 
     text = f"{metric_name(sync.metric)} is at {sync.ratio:.0%} of its target"
     if since_ns < sync.at_ns:

@@ -1,6 +1,5 @@
 """Rules that examine the samples of a sync and the syncs before it: outages, inflation and implausible values."""
 
-import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, islice, pairwise, takewhile
@@ -21,11 +20,11 @@ from controller.api.spec import (
     ObjectMetric,
     PodsMetric,
     ResourceMetric,
-    get_effective_target,
     has_value_target,
 )
+from controller.tools.diagnosis.capacity import SATURATED_FRACTION, describe_excess_usage, suggest_cure
 from controller.tools.diagnosis.codes import Code
-from controller.tools.diagnosis.finding import Finding, suggest_safeguard
+from controller.tools.diagnosis.finding import Finding, Severity, suggest_safeguard
 from controller.tools.diagnosis.snapshot import TEMPLATE_HASH_LABELS, DecidedSync, Workload
 from controller.tools.formatting import (
     describe_negative_series,
@@ -49,7 +48,6 @@ _METRIC_LAG_NS: Final = 45 * NANOSECONDS
 _SIGNIFICANT_FACTOR: Final = 1.5
 _FALLEN_FACTOR: Final = 1.2
 _FLAT_FACTOR: Final = 1.05
-_SATURATED_FRACTION: Final = 0.9
 _REVISION_LABELS: Final = (*TEMPLATE_HASH_LABELS, "controller-revision-hash")
 _SYNCS_MIN: Final = 6
 """The number of syncs that a pattern in the values must last."""
@@ -251,38 +249,25 @@ def _check_not_falling(sync: DecidedSync, workload: Workload, earlier: Sequence[
     is_flat = all(1 / _FLAT_FACTOR <= past.ratio / sync.ratio <= _FLAT_FACTOR for past in smaller)
     is_total = has_value_target(metric)
     is_suspect = is_total or resource == "memory"
-    remedy = "scale on a metric that replicas share, such as requests per pod, or set the target above the idle value"
+    remedy = "scale on a metric that replicas share, such as requests per pod"
     if is_total and getattr(getattr(metric, "target", None), "type", "") == "AverageValue":
         remedy = "rename value to averageValue in the target: its type AverageValue is ignored as long as value is set"
     elif is_total:
         remedy = "if the metric is a total, use an AverageValue target: the amount that one replica can handle"
-    elif resource == "memory":
-        remedy = _suggest_memory_request(sync) + remedy
+
+    severity: Severity = "advice"
     if smaller and not has_fallen and (is_suspect or is_flat):
+        severity = "problem"
         text = f"{name} did not fall as the ready pods went from {smaller[-1].ready} to {sync.ready}"
-        yield Finding(Code.METRIC_NOT_FALLING, f"{text}, so the HPA keeps asking for more", remedy)
-    elif not has_fallen and sync.proposed > sync.hpa.spec.replicas_max and is_suspect:
+        text += ", so the HPA keeps asking for more"
+    elif has_fallen or sync.proposed <= sync.hpa.spec.replicas_max or not is_suspect:
+        return
+    elif is_total:
         text = f"{name} has a Value target, which runs to the maximum unless more replicas lower the value"
-        if not is_total:
-            text = f"{name} is above its target, and this kind of metric often does not fall as replicas are added"
-        yield Finding(Code.METRIC_NOT_FALLING, text, remedy, "advice")
-
-
-def _suggest_memory_request(sync: DecidedSync) -> str:
-    """Return the start of a remedy if even the pod that uses the least memory is above a Utilization target."""
-    details = sync.details
-    target = get_effective_target(sync.metric).amount
-    if not isinstance(details, PerPodDetails) or not details.usage.utilization:
-        return ""
-    lowest_milli = min(get_used_samples(sync.inputs, sync.decision, sync.index).values(), default=0)
-    lowest = lowest_milli * details.usage.utilization // details.usage.average_milli
-    if lowest <= target:
-        return ""
-    request_mib = math.ceil(lowest_milli / 1000 / 2**20 * _FALLEN_FACTOR * 100 / target)
-    return (
-        f"even the least busy pod uses {format_amount(lowest_milli, 'memory')}, which is {lowest}% of its request, so "
-        f"raise the memory request to about {request_mib}Mi; or "
-    )
+    else:
+        text = f"{name} is above its target, and this kind of metric often does not fall as replicas are added"
+    text = "; ".join(filter(None, (text, describe_excess_usage(sync))))
+    yield Finding(Code.METRIC_NOT_FALLING, text, ". Or ".join(filter(None, (suggest_cure(sync), remedy))), severity)
 
 
 def is_at_limit(sync: DecidedSync, workload: Workload) -> bool:
@@ -295,7 +280,7 @@ def is_at_limit(sync: DecidedSync, workload: Workload) -> bool:
     default_nano = 10**9 if resource == "cpu" else float("inf")
     return any(
         container.usage_milli.get(resource, 0) * 10**6
-        >= _SATURATED_FRACTION * limits.get(item.pod, {}).get(container.name, {}).get(resource, default_nano)
+        >= SATURATED_FRACTION * limits.get(item.pod, {}).get(container.name, {}).get(resource, default_nano)
         for item in reading.items
         for container in item.containers
     )

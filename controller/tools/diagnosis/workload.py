@@ -226,11 +226,8 @@ def check_other_writers(
     for other in workload.autoscalers:
         shared = other.resources & {resource_name(metric) for metric in hpa.metrics if _is_utilization(metric)}
         if other.kind == "ScaledObject" and origin and origin.tool is KEDA:
-            if other.faults:
-                text = f"{other.kind} {other.name} reports {'; '.join(other.faults)}"
-                snippet = (kubectl("describe", f"scaledobject/{other.name}", f"--namespace={hpa.namespace}"),)
-                yield Finding(Code.SCALED_OBJECT_FAILING, text, "correct its triggers, or unpause it", snippet=snippet)
-        elif other.kind == "ScaledObject":
+            continue  # `keda.check_owner` reports its faults.
+        if other.kind == "ScaledObject":
             text = f"{other.kind} {other.name} creates a second HPA for {target}"
             yield Finding(Code.SAME_TARGET, text, "move these metrics to its triggers", path=TARGET_PATH)
         elif shared:

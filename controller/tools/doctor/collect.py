@@ -1,6 +1,6 @@
 """Combine the cluster's objects with recent syncs, which come from the controller or are computed locally."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Final
@@ -14,13 +14,14 @@ from controller.kube.rest.connection import Connection
 from controller.metrics.options import ServerSettings
 from controller.tools.client.client import (
     ControllerClient,
+    FallbackReason,
     ShardedClient,
     check_namespace,
     connect_cluster,
     connect_controller,
     describe_fallback,
 )
-from controller.tools.client.estimate import PERIOD_S, LocalHpa, describe_hpas
+from controller.tools.client.estimate import PERIOD_S, describe_hpas
 from controller.tools.client.local import LocalClient, describe_unread
 from controller.tools.client.options import ControllerLocation
 from controller.tools.client.permissions import PermissionReader
@@ -35,6 +36,7 @@ from controller.tools.doctor.reviews import add_reviews
 from controller.tools.errors import ResponseError, UnreachableError
 from controller.tools.explain.metrics import explain_metrics
 from controller.tools.explain.response import DETAIL_CAUSES, ExplainResponse, MetricExplanation
+from controller.tools.introspection.reports import LocalHpa
 from controller.tools.shadow import has_failed_metric
 from controller.tools.summary import PATH, Row, TopResponse
 from controller.util.clock import SystemClock
@@ -61,13 +63,14 @@ async def collect_snapshot(
     for a controller to write it.
 
     Raises:
-        ResponseError: No HPA has that name.
+        ResponseError: No HPA or ScaledObject has that name.
         ConfigurationError, UnreachableError, UsageError: The HPAs cannot be listed.
     """
     async with connect_cluster(location) as cluster:
         namespace = "" if all_namespaces else namespace or cluster[0].config.namespace
         snapshot = await _collect_with_liveness(location, cluster, namespace, name, on_wait)
-        permissions = await PermissionReader(cluster[1]).read(hpa.namespace for hpa in snapshot.hpas)
+        namespaces = {hpa.namespace for hpa in snapshot.hpas} | {item.namespace for item in snapshot.without_hpa}
+        permissions = await PermissionReader(cluster[1]).read(namespaces)
         snapshot = replace(snapshot, permissions=permissions)
         return await add_reviews(snapshot, ClusterAccess(*cluster), location, server, name)
 
@@ -105,7 +108,7 @@ def _list_left_to_others(snapshot: Snapshot) -> set[str]:
     """Return the keys of the HPAs that depend on a controller which was not reached."""
     if snapshot.from_apis is None:
         return {hpa.key for hpa in snapshot.hpas if hpa.status.conditions}
-    return {key for key, row in (snapshot.rows or {}).items() if row.not_written == "shadow"}
+    return {hpa.key for hpa in snapshot.hpas if hpa.key in snapshot.foreign}
 
 
 async def _collect(
@@ -116,14 +119,14 @@ async def _collect(
     name: str,
 ) -> tuple[Snapshot, Mapping[str, str]]:
     """Return the snapshot, and a description of each status that is outdated, by key."""
-    snapshot = await reader.read_snapshot()
-    if name and all(hpa.name != name for hpa in snapshot.hpas):
+    snapshot = await reader.add_reports(await reader.read_snapshot())
+    snapshot = replace(snapshot, without_hpa=[item for item in snapshot.without_hpa if name in ("", item.name)])
+    if name and not snapshot.without_hpa and all(hpa.name != name for hpa in snapshot.hpas):
         raise ResponseError(f"HPA {namespace}/{name} not found", HTTPStatus.NOT_FOUND)
     if not snapshot.hpas:
         if namespace:
             await check_namespace(reader.client, namespace)
-        return snapshot, {}
-    snapshot = await reader.add_reports(snapshot)
+        return replace(snapshot, now_ns=SystemClock().now().wall_ns, skipped=tuple(reader.skipped)), {}
     apis = await reader.read_apis(snapshot.hpas)
     snapshot = replace(snapshot, apis=apis, now_ns=SystemClock().now().wall_ns, skipped=tuple(reader.skipped))
     try:
@@ -133,29 +136,18 @@ async def _collect(
                     keys = tuple(hpa.key for hpa in snapshot.hpas if not controller.has_leader(hpa.namespace))
                     snapshot = replace(snapshot, leaderless=keys)
                 snapshot = await _add_controller_syncs(snapshot, controller, namespace, name)
-                return snapshot, _list_withheld_scale_ups(snapshot)
+            if not snapshot.foreign:
+                return snapshot, {}
+            local = LocalClient(*cluster, FallbackReason(""), location.builtin_flags)
+            return await _add_local_states(snapshot, local, reader, snapshot.foreign)
         except UnreachableError as error:
             local = LocalClient(*cluster, describe_fallback(error, location), location.builtin_flags)
-            return await _add_local_states(local.mark_unreached(snapshot), local, reader, name)
+            selected = {hpa.key for hpa in snapshot.hpas if name in ("", hpa.name)}
+            return await _add_local_states(local.mark_unreached(snapshot), local, reader, selected)
     except (UnreachableError, ResponseError, ApiError) as error:
         skipped = (*snapshot.skipped, f"cannot read the recent syncs: {error}")
         own = frozenset(key for key, (manager, _) in snapshot.status_writes.items() if manager == PROGRAM)
         return replace(snapshot, skipped=skipped, unreached=own, may_run=bool(own)), {}
-
-
-def _list_withheld_scale_ups(snapshot: Snapshot) -> dict[str, str]:
-    """Describe the HPAs in shadow mode that are above their target, but whose status does not show that."""
-    stored = {hpa.key: hpa.status for hpa in snapshot.hpas}
-    outdated = {}
-    for key, row in (snapshot.rows or {}).items():
-        if (
-            row.not_written == "shadow"
-            and not row.is_hypothetical
-            and key in stored
-            and (row.desired or 0) > max(row.replicas or 0, stored[key].replicas_desired)
-        ):
-            outdated[key] = f"{row.name} needs {row.desired} replicas, and hpa-controller is in shadow mode"
-    return outdated
 
 
 async def _add_controller_syncs(
@@ -165,10 +157,14 @@ async def _add_controller_syncs(
     if top.partial:  # A standby replica may have outdated state.
         raise ResponseError(top.partial)
     rows = {f"{row.namespace}/{row.name}": row for row in sorted(top.rows, key=_rank) if name in ("", row.name)}
+    if top.has_shadow_flag:  # This includes the HPAs that it has not synced yet.
+        rows = {key: replace(row, left_to_others="shadow") for key, row in rows.items()}
+    foreign = frozenset(key for key, row in rows.items() if row.left_to_others)
+    own = [key for key in rows if key not in foreign]
     causes = {}
     readings = {}
     gaps = dict[str, Mapping[Link, str]]()
-    for key in list(rows)[:_EXPLAINED_MAX]:
+    for key in own[:_EXPLAINED_MAX]:
         with suppress(ResponseError, ValueError):  # Counted below.
             _, response = await get_json(controller, f"/explain/{key}?detail={DETAIL_CAUSES}", ExplainResponse)
             explained = [sync.explained for sync in response.syncs if sync.explained]
@@ -179,6 +175,7 @@ async def _add_controller_syncs(
     return replace(
         snapshot,
         rows=rows,
+        foreign=foreign,
         now_ns=top.now_ns or snapshot.now_ns,
         gates=top.gates,
         kubernetes_version=top.gates.version if top.gates else "",
@@ -193,13 +190,13 @@ async def _add_controller_syncs(
 
 
 async def _add_local_states(
-    snapshot: Snapshot, client: LocalClient, reader: ClusterReader, name: str
+    snapshot: Snapshot, client: LocalClient, reader: ClusterReader, keys: Collection[str]
 ) -> tuple[Snapshot, Mapping[str, str]]:
-    hpas = await describe_hpas(reader, snapshot, client.flags, name)
+    hpas = await describe_hpas(reader, snapshot, client.flags, keys)
     snapshot = client.add_states(snapshot, hpas)
 
-    gaps = {}
-    readings = {}
+    gaps = dict(snapshot.gaps)
+    readings = dict(snapshot.readings)
     outdated = {}
     for key, local in hpas.described.items():
         if local.unread:

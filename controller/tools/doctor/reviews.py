@@ -60,11 +60,17 @@ async def add_reviews(
     """Review the HPAs whose metrics may come from Prometheus, or only the one called `name`. Failures become notes."""
     may_use_resource_rules = snapshot.from_apis is not None and "resource" not in snapshot.from_apis
     hpas = [hpa for hpa in snapshot.hpas if name in ("", hpa.name)]
+    are_foreign = all(hpa.key in snapshot.foreign for hpa in hpas)
+    may_use_resource_rules &= not are_foreign
     if not may_use_resource_rules:
         hpas = list(filter(_list_metric_names, hpas))
     if not hpas:
         return snapshot
     cluster = await read_installation(location, cluster.connection, cluster.client)
+    if are_foreign and await _read_adapter_rules(cluster, snapshot):  # The adapter still serves these HPAs.
+        cluster = replace(
+            cluster, sources=cluster.sources and replace(cluster.sources, rules="", rules_file=_ADAPTER_FILE)
+        )
     sources = cluster.sources
     snapshot = replace(snapshot, configured=sources.queries if sources else {})
     rules = (sources.rules if sources else "") or await _read_adapter_rules(cluster, snapshot)

@@ -11,6 +11,7 @@ from controller.api.conditions import SCALED_TO_ZERO
 from controller.api.spec import Autoscaler
 from controller.api.status import Status
 from controller.tools.diagnosis.finding import Finding
+from controller.tools.diagnosis.keda import is_keda_metric
 from controller.tools.explain.limits import describe_constraint
 from controller.tools.explain.response import MetricExplanation
 from controller.tools.formatting import format_replicas, plural
@@ -153,6 +154,9 @@ def _describe_early_exit(inputs: SyncInputs, decision: Decision) -> str:
 
 def describe_paused_at_zero(hpa: Autoscaler, status: Status) -> str:
     """Explain why a target stays at zero. The ScaledToZero condition shows whether the HPA scaled it there."""
+    if any(map(is_keda_metric, hpa.metrics)):
+        return "KEDA holds the target at zero until it finds an active trigger"
+
     condition = status.condition(SCALED_TO_ZERO)
     zero = "autoscaling is paused at zero replicas"
     by_hpa = condition is not None and condition.status == "True"

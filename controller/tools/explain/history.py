@@ -124,7 +124,7 @@ def describe_coverage(syncs_since_ms: int | None, logged: Sequence[HistoryEntry]
     ]
     kept = f"the controller has {', and '.join(parts)}; a restart or failover clears them"
     if not parts:
-        kept = "no hpa-controller that could be reached has syncs of this HPA"
+        kept = "no hpa-controller that could be reached has scaled this HPA"
     events = (
         "other decisions are known only from the HPA's Events, which have no metric values, omit syncs that "
         "changed nothing, are rate limited, and expire after one hour by default"

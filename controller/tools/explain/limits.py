@@ -49,6 +49,11 @@ def describe_constraint(inputs: SyncInputs, decision: Decision) -> str:
         up = stabilization.stabilized < stabilization.desired
         count = decision.limit.limited if decision.limit else stabilization.stabilized
         window_ns = (stabilization.up_window_ns or 0) if up else stabilization.down_window_ns
+        is_rate_limited = decision.limit is not None and decision.limit.reason == "ScaleUpLimit"
+        if not up and count > (decision.replicas or 0):  # The window cannot keep a count that the target never had.
+            earlier = f"it needed {stabilization.stabilized} within the last {format_duration(window_ns)}"
+            bound = "the rate limit allows" if is_rate_limited else "maxReplicas is"
+            return earlier if count == stabilization.stabilized else f"{earlier}, and {bound} {count}"
         # Of several equal recommendations, the newest expires last.
         entry = _find_newest(decision, lambda past: past <= count if up else past >= count)
         until = "" if entry is None else f" until {format_time(to_wall_ns(entry.at_ns + window_ns, inputs.now))}"

@@ -10,10 +10,19 @@ from controller.algorithm.record import BlockReason, SyncInputs, SyncRecord
 from controller.algorithm.result import Decision, SyncResult, Write, WriteFailed, Written
 from controller.api.quantity import Quantity
 from controller.api.spec import Autoscaler, ContainerResourceMetric, MetricSpec, ResourceMetric, UnknownMetric
+from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import ReportedFinding
+from controller.tools.diagnosis.outcomes import HOW_TO_TELL, predict
 from controller.tools.diagnosis.rules import diagnose_hpa
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, DecidedSync, Evidence, Workload
-from controller.tools.explain.changes import SetMaxReplicas
+from controller.tools.explain.changes import (
+    EnableDirection,
+    SetMaxReplicas,
+    SetMetricTotal,
+    SetMinReplicas,
+    SetTolerance,
+    apply_changes,
+)
 from controller.tools.explain.headline import build_headline, count_extra_pods
 from controller.tools.explain.limits import (
     explain_limits,
@@ -27,8 +36,8 @@ from controller.tools.explain.response import (
     MetricExplanation,
     RequestCounts,
 )
-from controller.tools.explain.search import Alternatives, find_alternatives
-from controller.tools.formatting import format_replicas, plural, to_wall_ns
+from controller.tools.explain.search import Alternative, Alternatives, find_alternatives
+from controller.tools.formatting import format_replicas, plural, resource_name, to_wall_ns
 from controller.tools.summary import (
     find_binding_effect,
     find_deciding_metric,
@@ -80,13 +89,17 @@ def explain_sync(
         alternatives = tuple(
             item for item in alternatives if not any(isinstance(change, SetMaxReplicas) for change in item.changes)
         )
+    if any(cause.code is Code.UTILIZATION_UNREACHABLE for cause in causes):
+        alternatives = tuple(item for item in alternatives if not _needs_higher_usage(item, sync))
     return Explanation(
         summary=build_headline(inputs, decision, metrics, write, is_blocked=bool(not_written), causes=causes),
         error=_find_error(inputs, decision, write),
         causes=tuple(dict.fromkeys(map(ReportedFinding.from_finding, causes))),
         not_written=not_written,
         alternatives=tuple(
-            AlternativeExplanation(item.description, item.desired, to_json_value(item.changes, inputs.now))
+            AlternativeExplanation(
+                _describe_alternative(inputs, item), item.desired, to_json_value(item.changes, inputs.now)
+            )
             for item in alternatives
         ),
         alternatives_complete=found.complete,
@@ -97,6 +110,28 @@ def explain_sync(
         requests=_count_requests(inputs, conclusion, write, not_written),
         notes=(_INCOMPLETE_NOTE,) if search and not found.complete else (),
     )
+
+
+def _needs_higher_usage(alternative: Alternative, sync: DecidedSync) -> bool:
+    metrics = [sync.hpa.metrics[item.metric] for item in alternative.changes if isinstance(item, SetMetricTotal)]
+    return any(map(resource_name, metrics)) and (alternative.desired or 0) > sync.replicas
+
+
+def _describe_alternative(inputs: SyncInputs, alternative: Alternative) -> str:
+    """Describe the next sync after a change to the spec, and where the HPA settles if that depends on the load."""
+    changes = alternative.changes
+    changes_spec = all(
+        isinstance(item, SetMaxReplicas | SetMinReplicas | SetTolerance | EnableDirection) for item in changes
+    )
+    if alternative.desired is None or not changes_spec:
+        return alternative.description
+
+    outcomes = predict(apply_changes(inputs, changes))
+    if outcomes is None and isinstance(changes[0], SetMaxReplicas):
+        return f"{alternative.description}, which helps only if more replicas lower the metric"
+    if outcomes is None or outcomes.shared == outcomes.constant:
+        return alternative.description
+    return f"{alternative.description}; {outcomes}; {HOW_TO_TELL}"
 
 
 def describe_sync(sync: SyncRecord) -> str:

@@ -259,7 +259,10 @@ class HistoryReport(msgspec.Struct, frozen=True):
 
 
 class ExplainResponse(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """Recent syncs of one HPA, oldest first. `partial` describes anything missing from the response."""
+    """Recent syncs of one HPA, oldest first. `partial` describes anything missing from the response.
+
+    `scaled_object` names the HPA's ScaledObject if the response lacks its conditions, which only a user may read.
+    """
 
     hpa: str
     syncs: tuple[SyncReport, ...]
@@ -267,6 +270,7 @@ class ExplainResponse(msgspec.Struct, frozen=True, rename="camel", omit_defaults
     partial: str = ""
     notes: tuple[str, ...] = ()
     history: HistoryReport | None = None
+    scaled_object: str = ""
 
     def for_user(self, permissions: Permissions) -> "ExplainResponse":
         """Prepare the fixes for printing, as `ReportedFinding.for_user` does."""

@@ -12,6 +12,7 @@ from controller.algorithm.legacy.decision import DOWNSCALE_FORBIDDEN_WINDOW_NS, 
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Decision, MetricFailure, Path, Proposal
 from controller.api.spec import Tolerance, tolerances_for_hpa
+from controller.tools.diagnosis.keda import is_keda_metric
 from controller.tools.diagnosis.prometheus import is_averaged_twice
 from controller.tools.explain.changes import (
     AdvanceTime,
@@ -192,7 +193,7 @@ class _Search:
             self._add_without_count(
                 SetMinReplicas(count), f"metrics would apply with minReplicas {count} (currently {minimum})"
             )
-        elif decision.path is Path.PAUSED:
+        elif decision.path is Path.PAUSED and not any(map(is_keda_metric, inputs.autoscaler.metrics)):
             resume_at = max(minimum, 1)
             self._add_without_count(
                 ScaleTarget(resume_at), f"autoscaling resumes if you scale the target to {format_replicas(resume_at)}"

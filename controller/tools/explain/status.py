@@ -169,7 +169,7 @@ def _list_metrics(facts: Facts) -> tuple[MetricExplanation, ...]:
     for value in facts.state.point.metrics:
         spec = specs[value.name]
         if value.value is None:
-            remedy = suggest_query_fix(spec, error, facts.annotated)
+            remedy = suggest_query_fix(spec, error, facts.annotated, has_own_sources=facts.has_own_sources)
             if not remedy.text and not facts.has_own_sources:
                 remedy = suggest_fix(spec, error)
             metrics.append(

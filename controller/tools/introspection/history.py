@@ -12,6 +12,7 @@ from controller.tools.explain.history import CONTEXT_MS, describe_coverage, fold
 from controller.tools.explain.response import HistoryEntry, HistoryReport
 from controller.tools.introspection.observers.sync_log import CompressedSync, SyncLog
 from controller.tools.localtime import Moment
+from controller.tools.summary import is_left_to_others
 from controller.util.timestamps import format_rfc3339_ms
 
 SYNCS_MAX: Final = 5760
@@ -75,7 +76,10 @@ class HpaHistory:
 
     def describe_coverage(self) -> tuple[str, ...]:
         """Return sentences that say how far back this HPA's syncs, rescales and failures are known."""
-        return describe_coverage(_get_time_ms(self.syncs[0]) if self.syncs else None, self._logged, self._events_error)
+        has_own_syncs = bool(self.syncs) and not is_left_to_others(self.syncs[-1].decode().blocked)
+        return describe_coverage(
+            _get_time_ms(self.syncs[0]) if has_own_syncs else None, self._logged, self._events_error
+        )
 
     def find_sync(self, at_ms: int) -> list[CompressedSync]:
         """Return the sync at exactly this time, preceded by any earlier syncs. Return nothing if it is not logged."""
@@ -93,7 +97,8 @@ class HpaHistory:
             start_ms = query.at - CONTEXT_MS
             end_ms = query.at + query.span + CONTEXT_MS
         start, end = (bisect_left(self.syncs, at_ms, key=_get_time_ms) for at_ms in (start_ms, end_ms))
-        routine = [sync.decode().build_entry() for sync in self.syncs[start:end]]
+        decoded = (sync.decode() for sync in self.syncs[start:end])
+        routine = [sync.build_entry() for sync in decoded if not is_left_to_others(sync.blocked)]
         notable = self.list_notable(start_ms, end_ms)
         selected = None
         if query.at is not None:
@@ -103,7 +108,7 @@ class HpaHistory:
             notable += self.list_notable(0, start_ms)[-1:] + self.list_notable(end_ms, latest_ms)[:1]
         entries = sorted({*notable, *routine}, key=lambda entry: (entry.time, entry.kind != "external", entry.summary))
         is_complete = bool(self.syncs) and _get_time_ms(self.syncs[0]) <= (start_ms if query.at is None else query.at)
-        is_complete &= all(entry.kind != "gap" for entry in entries)
+        is_complete &= len(routine) == end - start and all(entry.kind != "gap" for entry in entries)
         return HistoryReport(
             tuple(fold(entries)), selected, self.describe_coverage(), format_rfc3339_ms(now_ns), is_complete
         )

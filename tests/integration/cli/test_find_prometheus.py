@@ -91,12 +91,14 @@ def outside_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
         ("/portforward", (URL_FLAG,)),
     ],
 )
-def test_developer_learns_the_permission_and_the_ways_on(
+def test_developer_is_not_told_to_ask_for_access_to_all_series(
     cluster: FakeCluster, tmp_path: Path, forbidden: str, flags: tuple[str, ...]
 ) -> None:
     cluster.responses |= {forbidden: 403, "/proxy/api/v1/query": 403}
     result = list_rules(cluster, tmp_path, *flags)
-    for fragment in ("permission to get services/proxy", "pass --prometheus-url", "`create --query --force`"):
+    assert "services/proxy" not in result.errors
+    assert "--force" not in result.errors
+    for fragment in ("you lack permission to reach Prometheus", "pass --prometheus-url"):
         result.assert_error(3, fragment)
 
 
@@ -147,3 +149,17 @@ def test_controller_without_sources_is_reported_as_outdated(
 ) -> None:
     cluster.ports = {8082: servers.start(listen({"/top": respond(b'{"rows": [], "version": "0.3.0"}')}))}
     list_rules(cluster, tmp_path).assert_error(3, "the controller is version 0.3.0; upgrade it")
+
+
+@pytest.mark.parametrize(("host", "has_hint"), [("prometheus.monitoring", True), ("prometheus.example.org", False)])
+def test_service_name_without_svc_gets_a_hint(
+    host: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, has_hint: bool
+) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+
+    monkeypatch.setattr(socket, "getaddrinfo", fail)
+    rules = tmp_path / "rules.yaml"
+    rules.write_text("rules: {default: true}")
+    result = run_cli("rules", f"--prometheus-url=http://{host}:9090", f"--prometheus-rules={rules}")
+    assert (result.code, f"use http://{host}.svc:9090" in result.errors) == (3, has_hint)

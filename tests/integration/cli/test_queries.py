@@ -59,7 +59,7 @@ def hpas(controller: FakeController) -> None:
 def test_top_shows_state_of_each_hpa(cluster: FakeCluster) -> None:
     _, queue, api, broken, web = run_cli("top", "-A", cluster.flag()).lines
     assert "pending" in queue
-    assert "shadow" in api
+    assert "not applied: no controller" in api
     assert "maxReplicas is missing" in broken
     assert web.split() == ["shop/web", "Deployment/web", "CPU", "90%/60%", "1", "10", "3→5", "-", ANY, "-"]
     assert "LAG" in run_cli("top", "-A", "-owide", cluster.flag()).lines[0]

@@ -102,7 +102,7 @@ def test_fuzzed_tenants_do_not_change_the_rows_of_others(cluster: FakeCluster, s
 @pytest.mark.parametrize(
     "function",
     [
-        "controller.tools.client.estimate.decide",
+        "controller.tools.client.estimate.attempt_sync",
         "controller.tools.summary.build_row",
         "controller.tools.diagnosis.rules._diagnose_hpa",
     ],

@@ -51,7 +51,7 @@ async def run_json(harness: Harness, *arguments: str) -> Any:
             180,
             "metric-not-falling",
             "not fall|runs to the maximum",
-            ["raise the memory request"],
+            ["remove the metric for memory: the HPA settles at 1 replica"],
         ),
         ("no-ready-pods-scales-down", 420, "no-ready-pods", "no pod is ready", ["AverageValue", "outage safeguard"]),
         ("rollout-scales-up-below-target", 720, "rollout-surge", "surge pod", ["rollout safeguard"]),

@@ -37,27 +37,25 @@ def make_response(**hpas: tuple[int, int, int]) -> ShadowResponse:
     return ShadowResponse(sum(item.comparisons for item in compared), total, tuple(compared), {}, tuple(latest))
 
 
-def test_extension_differences_do_not_lower_the_agreement_rate() -> None:
+def test_extension_differences_have_their_own_column() -> None:
     differences = Differences(extension=3)
     response = ShadowResponse(5, differences, (ComparisonCounts(5, differences, "shop/web", 0),), {}, ())
     _, *shown = format_comparison(response, "", 5, 100)
-    assert shown[0].startswith("2 of 2 decisions agree")
-    assert shown[1].startswith("Not counted: 3")
+    assert shown[0] == "An extension caused 3 differences."
     assert [line.split()[-1] for line in shown[-2:]] == ["EXTENSION-DIFF", "3"]
 
 
 def test_hpas_with_differences_come_first() -> None:
     _, *shown = format_comparison(make_response(shop_a=(5, 0, 0), shop_b=(3, 1, 0), shop_c=(1, 0, 1)), "", 5, 100)
-    assert shown[:2] == [
-        "10 of 11 decisions agree on desired replicas (90.9%)",
-        "Other status fields differ in 1 of these.",
-    ]
-    assert [line.split()[0] for line in shown[3:7]] == ["NAMESPACE/NAME", "shop/c", "shop/b", "shop/a"]
-    assert shown[4].split()[1:] == ["2", "1", "0", "1"]
+    assert [line.split()[0] for line in shown[1:5]] == ["NAMESPACE/NAME", "shop/c", "shop/b", "shop/a"]
+    assert shown[2].split()[1:] == ["2", "1", "0", "1"]
 
 
-def test_agreement_is_rounded_down() -> None:
-    assert "(99.9%)" in list(format_comparison(make_response(shop_a=(2999, 0, 1)), "", 5, 100))[1]
+def test_every_agreeing_hpa_has_a_row() -> None:
+    response = replace(make_response(shop_a=(1, 0, 0)), agreeing=("shop/a", "shop/steady"))
+    verdict, _, _, *rows = format_comparison(response, "", 5, 100)
+    assert verdict == "The controllers agree on 2 HPAs."
+    assert [row.split()[0] for row in rows] == ["shop/a", "shop/steady"]
 
 
 def test_difference_shows_both_sides() -> None:
@@ -141,7 +139,7 @@ def test_namespace_filter() -> None:
         make_response(shop_a=(5, 0, 2), shops_b=(3, 0, 1)), left_to_others={"shop/c": "kcm", "shops/d": "kcm"}
     )
     shown = "\n".join(format_comparison(found, "shop/", 5, 100))
-    assert "5 of 7 decisions agree" in shown
+    assert "shop/a 7 2 0 2" in " ".join(shown.split())
     assert "shop/c is skipped because kcm" in shown
     assert "shops" not in shown
 

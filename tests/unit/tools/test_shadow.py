@@ -12,14 +12,18 @@ from controller.algorithm.result import Written
 from controller.api import quantity
 from controller.api.observed import Observation, Reading
 from controller.api.spec import Autoscaler
-from controller.api.status import Status
+from controller.api.status import Condition, MetricStatus, Status
 from controller.tools.shadow import (
+    Differences,
+    ShadowResponse,
     StatusComparison,
     compare_status,
     diff_statuses,
+    fail_alike,
     get_lookback_ns,
     have_same_inputs,
     have_same_objects,
+    object_to_adapter,
 )
 from controller.util.timestamps import NANOSECONDS
 from tests.support.builders import (
@@ -286,3 +290,34 @@ def test_average_over_zero_replicas_is_not_compared() -> None:
     assert metric.average_value is not None
     undefined = replace(after, metrics=(replace(metric, average_value=quantity.parse("-9223372036854775808m")),))
     assert compare_at_zero(undefined, candidate_at_zero(0), candidate_at_zero(0)) == StatusComparison("agree")
+
+
+@pytest.mark.parametrize(
+    ("family", "provider", "passes"),
+    [
+        ("custom", "a/adapter", False),
+        ("external", "a/adapter", False),
+        ("external", "a/keda", True),
+        ("resource", "a/server", True),
+    ],
+)
+def test_metric_from_the_replaced_adapter_is_no_agreement(family: str, provider: str, *, passes: bool) -> None:
+    response = ShadowResponse(
+        0,
+        Differences(),
+        (),
+        {},
+        (),
+        agreeing=("a/web",),
+        served_families=("custom",),
+        from_apis={"a/web": {"jobs": family}},
+    )
+    checked = object_to_adapter(response, {"custom": "a/adapter", family: provider})
+    assert (bool(checked.agreeing), bool(checked.objections)) == (passes, not passes)
+
+
+@pytest.mark.parametrize(("types", "is_alike"), [(("", "Pods"), True), (("Pods", ""), False), (("", ""), False)])
+def test_controllers_fail_alike_only_on_the_same_metrics(types: tuple[str, str], *, is_alike: bool) -> None:
+    conditions = (Condition("ScalingActive", "False", "FailedGetPodsMetric", "", 1),)
+    theirs = Status(metrics=(MetricStatus(""), MetricStatus("Pods")), conditions=conditions)
+    assert fail_alike(theirs, Status(metrics=tuple(map(MetricStatus, types)), conditions=conditions)) == is_alike

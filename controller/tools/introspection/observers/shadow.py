@@ -9,7 +9,9 @@ from msgspec.structs import replace
 
 from controller.algorithm.history import History
 from controller.algorithm.record import ForeignWrite, SyncInputs, SyncRecord
+from controller.api.metrics_apis import METRICS_APIS
 from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.spec import get_source_name
 from controller.api.status import Status
 from controller.tools.reasons import format_reasons
 from controller.tools.shadow import (
@@ -19,12 +21,13 @@ from controller.tools.shadow import (
     compare_status,
     diff_statuses,
     diff_stored_status,
+    fail_alike,
     get_lookback_ns,
     has_failed_metric,
     has_other_values,
     have_same_inputs,
 )
-from controller.tools.summary import find_error
+from controller.tools.summary import find_error, get_values_milli
 from controller.util.timestamps import NANOSECONDS, format_rfc3339_ms
 
 DISAGREEMENTS_MAX: Final = 200
@@ -35,6 +38,8 @@ SYNCS_AFTER: Final = 2
 
 STABLE_SYNCS: Final = 3
 """Number of syncs with unchanged inputs after which a missing status update counts as a disagreement."""
+
+_NOT_SYNCED: Final = "not compared yet: hpa-controller has just started, or the HPA is new; try again in a minute"
 
 _log = structlog.get_logger(__name__)
 
@@ -152,7 +157,7 @@ class ShadowComparator:
         if hpa.key in self._written:
             return None
         if (state := self._states.get(hpa.key)) is None:
-            return "not compared, because this replica has not synced it"
+            return f"not compared: {hpa.problem}" if hpa.problem else _NOT_SYNCED
         decision = state.last.decision
         counts = self.by_key.get(hpa.key, Counter())
         error = find_error(decision, None)
@@ -167,6 +172,23 @@ class ShadowComparator:
             (not counts["agree"] and _differs(state.last), "not compared yet"),
         )
         return next((text for applies, text in objections if applies), "")
+
+    def fails_under_both(self, hpa: HorizontalPodAutoscaler) -> bool:
+        """Return whether an HPA's only obstacle to a comparison is a failure that both controllers have."""
+        state = self._states.get(hpa.key)
+        if state is None or not hpa.foreign_writes or self.by_key.get(hpa.key, Counter())["logic"]:
+            return False
+        return bool(find_error(state.last.decision, None)) and fail_alike(hpa.status, state.last.result.status)
+
+    def list_api_metrics(self, hpa: HorizontalPodAutoscaler) -> dict[str, str]:
+        """Return the family of each metric that the last compared sync read from a metrics API, by metric name."""
+        if (state := self._states.get(hpa.key)) is None:
+            return {}
+        pairs = zip(state.last.inputs.autoscaler.metrics, state.last.observation.readings, strict=False)
+        metrics = [metric for metric, reading in pairs if not reading.origin and get_values_milli(reading, metric)]
+        return {
+            get_source_name(item): api.family for item in metrics for api in METRICS_APIS if api.is_used_by((item,))
+        }
 
     def _get_observation_start_ns(self, sync: SyncRecord) -> int | None:
         """Return the time from which an HPA's history is known, or None if it has no earlier history."""

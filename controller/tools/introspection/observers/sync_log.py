@@ -25,6 +25,7 @@ from controller.api.observed import Pod
 from controller.tools.explain.report import build_entry, classify
 from controller.tools.explain.response import HistoryEntry
 from controller.tools.introspection.observers.archive import Archive, pack, unpack
+from controller.tools.summary import is_left_to_others
 from controller.util.text import intern
 from controller.util.timestamps import Now, format_rfc3339_ms
 
@@ -115,14 +116,11 @@ class SyncLog:
         """Append a sync. If its pods are too large, keep at most its summary."""
         key = intern(sync.autoscaler.key)
         data = None if _are_too_large(sync.observation.pods) else _encode(LoggedSync.from_record(sync))
-        if change := self._track_replicas(key, sync):
-            self._summaries.append((key, False), msgspec.msgpack.encode(change))
-        if self._track_outcome(key, sync):
-            entry = build_entry(sync.inputs, sync.decision, sync.write, sync.blocked)
-            series = key, entry.scaled_to is not None
-            self._summaries.append(series, msgspec.msgpack.encode(entry))
-            if data is not None:
-                self._inputs.append(series, data)
+        if is_left_to_others(sync.blocked):  # The Events are the history of such an HPA.
+            self._unsettled.pop(key, None)
+            self._replicas.pop(key, None)
+        else:
+            self._archive(key, sync, data)
         if data is not None:
             self._pending.append((key, data))
             self._pending_bytes += len(data)
@@ -183,6 +181,16 @@ class SyncLog:
             if not missing:
                 break
         return found
+
+    def _archive(self, key: str, sync: SyncRecord, data: bytes | None) -> None:
+        if change := self._track_replicas(key, sync):
+            self._summaries.append((key, False), msgspec.msgpack.encode(change))
+        if self._track_outcome(key, sync):
+            entry = build_entry(sync.inputs, sync.decision, sync.write, sync.blocked)
+            series = key, entry.scaled_to is not None
+            self._summaries.append(series, msgspec.msgpack.encode(entry))
+            if data is not None:
+                self._inputs.append(series, data)
 
     def _track_replicas(self, key: str, sync: SyncRecord) -> HistoryEntry | None:
         """Remember the replica count, and return an entry if another client changed it or another replica led."""

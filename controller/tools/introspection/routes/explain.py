@@ -11,9 +11,9 @@ from aiohttp.typedefs import Handler
 
 from controller.kube.rest.client import RestClient
 from controller.server.responses import error_response, json_response
+from controller.tools.diagnosis.keda import get_owner_name
 from controller.tools.diagnosis.reader import ClusterReader
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, DecidedSync, Workload
-from controller.tools.explain.report import build_entry, explain_sync, to_json_value
 from controller.tools.explain.response import (
     DETAIL_CAUSES,
     DETAIL_SUMMARY,
@@ -23,16 +23,14 @@ from controller.tools.explain.response import (
     SyncReport,
 )
 from controller.tools.introspection.history import NO_CLUSTER, HistoryQuery, HpaHistory
-from controller.tools.introspection.observers.sync_log import CompressedSync, LoggedSync, SyncLog
+from controller.tools.introspection.observers.sync_log import CompressedSync, SyncLog
+from controller.tools.introspection.reports import build_report, list_source_notes
 from controller.tools.introspection.routes.common import Availability
-from controller.tools.reasons import format_reasons
 from controller.util.flags import parse_int_in_range
-from controller.util.timestamps import Now, format_rfc3339_ms
+from controller.util.timestamps import Now
 from controller.util.version import __version__
 
 RESPONSE_BYTES_MAX: Final = 32 * 1024 * 1024
-_MODES: Final = {"frozen": "autoscaling is frozen", "shadow": "hpa-controller is in shadow mode"}
-"""The controller's own messages for these name a command, which would lack the flags that select the user's cluster."""
 _HISTORY_PODS_MAX: Final = 20_000
 """Limits the earlier syncs that a diagnosis replays, by their total number of pods."""
 
@@ -83,8 +81,11 @@ def build_explain_route(
         warnings = [f"{problem} (showing earlier syncs)"] if problem else []
         if omitted := len(syncs) - len(reports):
             warnings.append(f"omitted the oldest {omitted} of {len(syncs)} syncs to limit the response size")
+        notes = (*list_source_notes(syncs[-1].decode()), *response.notes)
         encoded = cast("tuple[SyncReport, ...]", tuple(reversed(reports)))
-        return msgspec.json.encode(msgspec.structs.replace(response, syncs=encoded, partial="; ".join(warnings)))
+        return msgspec.json.encode(
+            msgspec.structs.replace(response, syncs=encoded, notes=notes, partial="; ".join(warnings))
+        )
 
     async def handle(request: web.Request) -> web.StreamResponse:
         last = request.query.get("last", str(LAST_DEFAULT))
@@ -109,8 +110,11 @@ def build_explain_route(
                 status = 503 if problem == availability.check_leader() else 404
                 return error_response(status, problem or f"HPA {key} has no recent syncs; retry after one sync period")
             reader = ClusterReader(client, request.match_info["namespace"], is_controller=True) if client else None
-            workload = await reader.read_workload(syncs[-1].decode().inputs) if reader else UNKNOWN_WORKLOAD
-            response = ExplainResponse(key, (), __version__, problem, tuple(reader.skipped) if reader else ())
+            latest = syncs[-1].decode()
+            workload = await reader.read_workload(latest.inputs) if reader else UNKNOWN_WORKLOAD
+            notes = tuple(reader.skipped) if reader else ()
+            owner = get_owner_name(workload.hpa_metadata or {})
+            response = ExplainResponse(key, (), __version__, problem, notes, scaled_object=owner)
             return json_response(
                 await asyncio.to_thread(
                     render, syncs, sync_log.get_older(key, syncs[0]), count, detail, workload, response
@@ -161,45 +165,3 @@ def replay_history(syncs: Sequence[CompressedSync]) -> list[DecidedSync]:
         if (pods := pods + len(history[-1].pods)) > _HISTORY_PODS_MAX:
             break
     return history[::-1]
-
-
-def build_report(
-    sync: LoggedSync,
-    *,
-    detailed: bool,
-    search: bool,
-    workload: Workload = UNKNOWN_WORKLOAD,
-    earlier: Sequence[DecidedSync] = (),
-    older: Sequence[DecidedSync] = (),
-    not_written: str = "",
-) -> SyncReport:
-    """Replay a sync and explain it.
-
-    `detailed` includes the raw inputs and results. `search` also finds the changes that would alter the decision,
-    which is slow for many pods. See `explain_sync` for the other arguments.
-    """
-    decision, result = sync.replay()
-    if sync.blocked:
-        not_written = _MODES.get(sync.blocked.reason, sync.blocked.message)
-    report = SyncReport(
-        time=format_rfc3339_ms(sync.inputs.now.wall_ns),
-        replicas=decision.replicas,
-        desired=decision.desired,
-        scaled_to=result.scaled_to,
-        why=format_reasons(decision),
-        withheld=sync.blocked,
-        explained=explain_sync(
-            sync.inputs, sync.write, not_written, search=search, workload=workload, earlier=earlier, older=older
-        ),
-        entry=build_entry(sync.inputs, decision, sync.write, sync.blocked),
-    )
-    if not detailed:
-        return report
-    return msgspec.structs.replace(
-        report,
-        spec=to_json_value(sync.inputs.autoscaler.spec, sync.inputs.now),
-        observation=to_json_value(sync.inputs.observation, sync.inputs.now),
-        history=to_json_value(sync.inputs.history, sync.inputs.now),
-        decision=to_json_value(decision, sync.inputs.now),
-        conclusion=to_json_value(result, sync.inputs.now),
-    )

@@ -29,12 +29,16 @@ class ForeignWriterStatus(Protocol):
 
 
 def build_shadow_route(
-    comparator: ShadowComparator, writers: ForeignWriterStatus, autoscalers: Iterable[HorizontalPodAutoscaler]
+    comparator: ShadowComparator,
+    writers: ForeignWriterStatus,
+    autoscalers: Iterable[HorizontalPodAutoscaler],
+    served_families: tuple[str, ...] = (),
 ) -> Handler:
     """Build the handler, which returns total and per-HPA counts and the latest differences, oldest first."""
 
     async def handle(_: web.Request) -> web.StreamResponse:
-        verdicts = {hpa.key: comparator.find_objection(hpa) for hpa in autoscalers}
+        failing = {hpa.key for hpa in autoscalers if comparator.fails_under_both(hpa)}
+        verdicts = {hpa.key: comparator.find_objection(hpa) for hpa in autoscalers if hpa.key not in failing}
         response = ShadowResponse(
             comparisons=comparator.counts.total(),
             differences=_count_differences(comparator.counts),
@@ -46,6 +50,9 @@ def build_shadow_route(
             latest=tuple(comparator.latest),
             objections={key: text for key, text in verdicts.items() if text},
             agreeing=tuple(key for key, text in verdicts.items() if text == ""),
+            failing=tuple(sorted(failing)),
+            served_families=served_families,
+            from_apis={hpa.key: comparator.list_api_metrics(hpa) for hpa in autoscalers if served_families},
         )
         return json_response(msgspec.json.encode(response))
 

@@ -13,8 +13,9 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Settings
 from controller.manager.options import Options
 from controller.server.responses import error_response, json_response
+from controller.tools.introspection.observers.summaries import SummaryStore
 from controller.tools.introspection.routes.common import Availability
-from controller.tools.summary import HpaState, SummaryStore, TopResponse, build_rows
+from controller.tools.summary import HpaState, TopResponse, build_rows
 from controller.util.clock import Clock
 from controller.util.version import __version__
 

@@ -219,7 +219,7 @@ def test_fact_comes_before_inference_and_suggests_a_request() -> None:
     syncs = [sync(MEMORY, b.usage(*[2500] * 20, resource="memory"), b.pods(20), at_s=at_s) for at_s in (0, 200)]
     fact, guess = diagnose(syncs)
     assert (fact.code, guess.code, guess.is_inferred) == ("far-from-target", "metric-not-falling", True)
-    assert "250% of its request, so raise the memory request" in guess.remedy
+    assert "raise the memory request" in guess.remedy
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,11 @@ from controller.api.extensions import Extensions, Pause
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.rules import diagnose
-from controller.tools.doctor.collect import _list_withheld_scale_ups
+from controller.tools.diagnosis.snapshot import ApiProvider, ServedApis
 from controller.tools.doctor.liveness import find_last_write_ns
-from controller.tools.summary import Limit, Row
-from tests.unit.tools.diagnosis.test_cluster import WEB, cluster
+from controller.tools.summary import Row
+from tests.support import builders as b
+from tests.unit.tools.diagnosis.test_cluster import WEB, cluster, make_hpa
 
 PAUSED = replace(WEB, spec=replace(WEB.spec, extensions=Extensions(pause=Pause())))
 EFFECTS = [
@@ -20,13 +21,13 @@ EFFECTS = [
 
 
 @pytest.mark.parametrize(
-    ("not_written", "codes"), [("", ["far-from-target", "paused"]), ("shadow", ["ineffective-annotation"])]
+    ("left_to_others", "codes"), [("", ["far-from-target", "paused"]), ("shadow", ["ineffective-annotation"])]
 )
-def test_pause_holds_only_if_hpa_controller_writes(not_written: str, codes: list[str]) -> None:
+def test_pause_holds_only_if_hpa_controller_writes(left_to_others: str, codes: list[str]) -> None:
     snapshot = replace(
         cluster(PAUSED),
-        rows={WEB.key: Row("shop", "web", 3, 3, limited_by="paused", not_written=not_written)},
-        reported={WEB.key: EFFECTS},
+        rows={WEB.key: Row("shop", "web", 3, 3, limited_by="paused", left_to_others=left_to_others)},
+        reported={} if left_to_others else {WEB.key: EFFECTS},
         status_writes={WEB.key: ("kube-controller-manager", 1)},
         from_apis=(),
         now_ns=2,
@@ -42,10 +43,21 @@ def test_writer_of_the_status_shows_an_ignored_pause(manager: str, codes: list[s
     assert [item.code for item in diagnose(snapshot)] == codes
 
 
-@pytest.mark.parametrize(("limit", "is_outdated"), [("", True), ("extension", False), ("failed", False)])
-def test_scale_up_by_an_extension_does_not_show_a_missing_controller(limit: Limit, *, is_outdated: bool) -> None:
-    rows = {WEB.key: Row("shop", "web", 3, 5, limited_by=limit, not_written="shadow")}
-    assert bool(_list_withheld_scale_ups(replace(cluster(WEB), rows=rows))) == is_outdated
+@pytest.mark.parametrize("manager", ["hpa-controller", "kube-controller-manager"])
+def test_shadow_mode_stays_on_for_an_hpa_of_the_built_in_controller(manager: str) -> None:
+    snapshot = replace(cluster(WEB), unsynced={WEB.key: "outdated"}, status_writes={WEB.key: (manager, 1)})
+    [finding] = diagnose(snapshot)
+    assert ("shadow=false" in finding.remedy) == (manager == "hpa-controller")
+
+
+def test_unavailable_api_is_blamed_although_hpa_controller_reads_prometheus() -> None:
+    hpa = make_hpa("web", b.pods_metric(1))
+    version = "custom.metrics.k8s.io/v1beta2"
+    provider = ApiProvider("system", "hpa-controller-metrics-api")
+    apis = ServedApis(frozenset(), {version: "FailedDiscoveryCheck"}, {version: provider})
+    [finding] = diagnose(replace(cluster(hpa), apis=apis, from_apis=(), foreign=frozenset({hpa.key})))
+    assert "APIService v1beta2.custom.metrics.k8s.io" in finding.remedy
+    assert "metricsApi.port" in finding.remedy
 
 
 @pytest.mark.parametrize(("manager", "written_ns"), [("kube-controller-manager", 9), ("hpa-controller", 1)])

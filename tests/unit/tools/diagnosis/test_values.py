@@ -9,7 +9,6 @@ from controller.api.spec import MetricIdentifier
 from controller.api.status import Status
 from controller.tools.diagnosis.finding import ReportedFinding
 from controller.tools.diagnosis.metrics_apis import check_keda_provider, check_metrics_apis, explain_api_error
-from controller.tools.diagnosis.remedies import Remedy
 from controller.tools.diagnosis.snapshot import ApiProvider, DecidedSync, ServedApis
 from controller.tools.diagnosis.syncs import check_values
 from tests.support import builders as b
@@ -130,10 +129,8 @@ def test_other_provider_is_the_cause_only_if_the_error_agrees(
 def test_served_api_is_not_blamed(error: str, annotated: tuple[str, ...]) -> None:
     version = "external.metrics.k8s.io/v1beta1"
     apis = ServedApis(frozenset((version,)), metrics={version: frozenset()})
-    assert explain_api_error([AVERAGE], f"unable to get external metric backlog: {error}", apis, annotated) == (
-        "",
-        Remedy(),
-    )
+    evidence, remedy = explain_api_error([AVERAGE], f"unable to get external metric backlog: {error}", apis, annotated)
+    assert (evidence, remedy.commands, bool(remedy.text)) == ("", (), bool(annotated))
 
 
 @pytest.mark.parametrize(

@@ -11,9 +11,10 @@ from controller.api.codec.watched import decode_watched_autoscaler, decode_watch
 from controller.api.observed import Observation
 from controller.api.spec import Autoscaler
 from controller.tools.explain.response import ExplainResponse
+from controller.tools.introspection.observers.summaries import SummaryStore
 from controller.tools.introspection.observers.sync_log import SyncLog
-from controller.tools.introspection.routes.explain import build_report
-from controller.tools.summary import SummaryStore, build_row
+from controller.tools.introspection.reports import build_report
+from controller.tools.summary import build_row
 from tests.support.builders import DEFAULTS, now, scale, usage
 
 SECRET = "s3cr3t-in-plain-sight"  # noqa: S105  # A marker to search for.

@@ -63,10 +63,11 @@ def test_summaries_outlive_inputs_and_own_failures() -> None:
 
 
 def test_only_changes_of_outcome_are_notable() -> None:
-    shadow = BlockReason("shadow", "it runs with --shadow")
+    frozen = BlockReason("frozen", "")
     log = make_log(
         *(make_sync(), make_failure(1), make_failure(2), make_sync(at_s=3), make_sync(at_s=4)),
-        *(make_sync(milli, at_s, blocked=shadow) for at_s, milli in ((5, HIGH), (6, HIGH), (7, 1200))),
+        *(make_sync(milli, at_s, blocked=frozen) for at_s, milli in ((5, HIGH), (6, HIGH), (7, 1200))),
+        make_sync(HIGH, 8, blocked=BlockReason("shadow", "")),
     )
     notable = [(entry.at_ms, entry.kind) for entry in HpaHistory(log, KEY, (), "").notable]
     assert notable == [(to_ms(1), "failure"), (to_ms(3), "steady"), (to_ms(5), "withheld"), (to_ms(7), "withheld")]

@@ -382,6 +382,7 @@ async def test_equal_counts_are_no_agreement_while_a_metric_fails(failing: str) 
     await write_and_sync(fixture, replicas_current=2, replicas_desired=2, metrics=status.metrics, conditions=theirs)
     assert set(fixture.shadow.counts) == {"agree" if failing == "neither" else "failed"}
     assert bool(fixture.shadow.find_objection(fixture.get())) == (failing != "neither")
+    assert fixture.shadow.fails_under_both(fixture.get()) == (failing == "both")
 
 
 async def test_target_that_is_paused_at_zero_is_not_compared() -> None:
