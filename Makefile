@@ -2,6 +2,8 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
+# Many container images set this. The tests start hundreds of processes, and each would compile the sources again.
+unexport PYTHONDONTWRITEBYTECODE
 
 # The first installed Python for which every dependency has a wheel. Override it with PYTHON=.
 PYTHONS := 3.15 3.14 3.13 3.12 3.11

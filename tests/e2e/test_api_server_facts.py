@@ -14,6 +14,7 @@ from controller.kube.errors import Terminating
 from controller.kube.rest.error_mapping import error_from_response
 from tests.support.cluster import autoscalers
 from tests.support.cluster.api_client import ApiError
+from tests.support.cluster.install_kubernetes import SELECTED, is_at_least
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
@@ -102,6 +103,7 @@ async def test_terminating_namespace_rejects_events_with_distinct_cause(
     assert isinstance(error_from_response(rejection.value.status, {}, rejection.value.body), Terminating)
 
 
+@pytest.mark.needs_release("1.35")
 async def test_stored_tolerances_match_api_server(control_plane: ControlPlane, namespace: str) -> None:
     for number, (text, expected) in enumerate(TOLERANCES.items()):
         manifest = autoscalers.manifest(f"web-{number}", TARGET, behavior={"scaleUp": {"tolerance": text}})
@@ -136,7 +138,8 @@ async def test_status_update_needs_no_spec_or_managed_fields(control_plane: Cont
     body = {"metadata": metadata, "status": STATUS}
     after = await admin.replace(autoscalers.path(namespace, "web", "status"), body)
     assert after["spec"] == before["spec"]
-    assert after["metadata"]["generation"] == before["metadata"]["generation"] == 1
+    generation = 1 if is_at_least(SELECTED, "1.37") else None
+    assert after["metadata"].get("generation") == before["metadata"].get("generation") == generation
     assert after["status"]["desiredReplicas"] == 3
     assert after["metadata"]["labels"] == {"app": "web"}
     theirs, ours = after["metadata"]["managedFields"]

@@ -7,6 +7,7 @@ import re
 import sys
 from typing import TYPE_CHECKING
 
+import pytest
 import pytest_asyncio
 
 from tests.support.cluster.control_plane import ControlPlane
@@ -26,6 +27,7 @@ async def own_plane(tmp_path: Path) -> AsyncIterator[ControlPlane]:
         yield plane
 
 
+@pytest.mark.needs_release("1.37")  # The lab imitates this release.
 async def test_kube_apiserver_passes_contract_tests(own_plane: ControlPlane) -> None:
     before = len(own_plane.audit_entries())
     environment = {

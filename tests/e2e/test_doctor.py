@@ -9,6 +9,7 @@ import pytest
 import pytest_asyncio
 
 from tests.e2e.doctor_cluster import DoctorCluster
+from tests.support.cluster.install_kubernetes import SELECTED, is_at_least
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -27,11 +28,13 @@ FINDINGS = [
     ("metrics-stale", "stale"),
     ("api-missing", "custom.metrics.k8s.io"),
     ("zero-without-signal", "cpu-only"),
-    ("gate-differs", "HPAScaleToZero"),
     ("replicas-set", "applied"),
     ("pinned-at-max", "pinned"),
     ("replicas-fixed", "pinned"),
 ]
+if is_at_least(SELECTED, "1.36"):
+    # Earlier controllers scale from zero without the gate.
+    FINDINGS.append(("gate-differs", "HPAScaleToZero"))
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")

@@ -6,6 +6,8 @@ import asyncio
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.cluster import autoscalers, roles
 from tests.support.cluster.accounts import controller_account
 from tests.support.cluster.aggregation import register_metrics_apis
@@ -32,6 +34,7 @@ _OBJECTS = 400
 _ROOT = Path(__file__).parents[2]
 
 
+@pytest.mark.slow
 async def test_leadership_is_not_lost_by_throttling(tmp_path: Path) -> None:
     async with (
         ControlPlane.start(tmp_path, api_server_flags=SMALL) as plane,

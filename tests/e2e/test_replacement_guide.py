@@ -41,7 +41,8 @@ async def test_controllers_flag_disables_hpa_controller(tmp_path: Path, controll
     async with ControlPlane.start(tmp_path, controllers=controllers.split(",")) as plane:
         assert plane.controller_manager is not None
         log_contains = partial(_log_contains, plane.controller_manager.log)
-        await wait_until(partial(log_contains, '"Starting controller" controller="deployment"'), "the others to start")
+        await plane.admin.create(DEPLOYMENT.path("default"), DEPLOYMENT.manifest("web", 1))
+        await wait_until(partial(plane.kubectl, "get", "replicasets", "--output=name"), "the others to start")
         assert await log_contains(_DISABLED.format("horizontal-pod-autoscaler-controller"))
         for word, controller in (("bootstrapsigner", "bootstrap-signer"), ("tokencleaner", "token-cleaner")):
             # These controllers are disabled by default and run only if listed.

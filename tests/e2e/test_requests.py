@@ -16,6 +16,7 @@ import pytest
 
 from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.install_kubernetes import SELECTED, is_at_least
 from tests.support.cluster.metrics_values import PodUsage, Series
 from tests.support.cluster.waiting import in_background, wait_until
 from tests.support.cluster.workload import WorkloadSimulator
@@ -201,9 +202,11 @@ async def test_status_updates_preserve_metadata_and_spec(
             await admin.patch(path, {"metadata": {"finalizers": None}})
     assert serialize_without_status(after) == serialize_without_status(before)
     assert after["status"]["currentMetrics"]
-    assert after["status"]["observedGeneration"] == before["metadata"]["generation"]
+    generation = before["metadata"]["generation"] if is_at_least(SELECTED, "1.37") else None
+    assert after["status"].get("observedGeneration") == generation
 
 
+@pytest.mark.needs_release("1.37")
 async def test_new_and_edited_hpas_sync_before_the_next_period(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:

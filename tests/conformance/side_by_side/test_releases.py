@@ -56,6 +56,7 @@ async def builtin(requested: str | None, tmp_path_factory: pytest.TempPathFactor
         yield started
 
 
+@pytest.mark.slow
 async def test_every_step_matches_builtin_controller(
     builtin: Cluster, requested: str | None, tmp_path_factory: pytest.TempPathFactory, pytestconfig: pytest.Config
 ) -> None:
@@ -94,6 +95,7 @@ async def test_every_step_matches_builtin_controller(
     assert {name: reference[name][-1].fields["target"] for name in predicted} == predicted
 
 
+@pytest.mark.slow
 async def test_idle_target_survives_takeover_and_handback(builtin: Cluster) -> None:
     plane, server = builtin
     assert plane.controller_manager is not None

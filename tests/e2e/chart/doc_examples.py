@@ -53,6 +53,7 @@ def parse_examples(markdown: str) -> Iterator[Example]:
 def _parse_command(command: str, preceding_values: dict[str, Any]) -> Example:
     values = preceding_values if "reuse-values" in command else {}
     options = []
+    command = command.replace("$PROMETHEUS_URL", "http://example")
     words = iter(shlex.split(re.sub(r"\$\{?\w+\}?", "example", command), comments=True))
     for word in words:
         flag, _, argument = word.partition("=")

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.e2e.chart.identities import install_release
 from tests.e2e.chart.releases import Helm
 from tests.support.cluster import autoscalers
@@ -17,6 +19,7 @@ from tests.support.cluster.workload_kinds import DEPLOYMENT
 SHORT_PERIODS = ["--horizontal-pod-autoscaler-sync-period=1s", "--horizontal-pod-autoscaler-downscale-stabilization=0s"]
 
 
+@pytest.mark.needs_release("1.37")
 async def test_workload_at_zero_is_taken_over_woken_and_handed_back(tmp_path: Path) -> None:
     async with (
         ControlPlane.start(
@@ -27,7 +30,6 @@ async def test_workload_at_zero_is_taken_over_woken_and_handed_back(tmp_path: Pa
         admin = plane.admin
         built_in = plane.controller_manager
         assert built_in is not None
-        assert (await admin.get("/version"))["minor"] == "37"
         await register_metrics_apis(admin, metrics.port, plane.files.authority)
         namespace = await create_namespace(admin, "takeover")
         hpa_path = autoscalers.path(namespace, "worker")

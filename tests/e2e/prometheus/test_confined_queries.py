@@ -99,7 +99,7 @@ def is_equal(one: Result, other: Result) -> bool:
     )
 
 
-@pytest.mark.parametrize("major_version", [2, 3])
+@pytest.mark.parametrize("major_version", [pytest.param(2, marks=pytest.mark.slow), 3])
 async def test_rewritten_queries_are_equivalent_and_confined(tmp_path: Path, major_version: int) -> None:
     full = tmp_path / "full"
     other = tmp_path / "other"

@@ -143,7 +143,7 @@ async def compare(server: PrometheusServer, rule: str, labels: Sequence[str]) ->
     return covered
 
 
-@pytest.mark.parametrize("major_version", [2, 3])
+@pytest.mark.parametrize("major_version", [pytest.param(2, marks=pytest.mark.slow), 3])
 async def test_shared_and_separate_queries_give_the_same_readings(tmp_path: Path, major_version: int) -> None:
     await make_blocks(format_samples(), tmp_path)
     random = Random(0)  # noqa: S311

@@ -30,6 +30,7 @@ HPAS = 20
 @pytest.mark.parametrize(
     "seed", [SEED], ids=[f"seed {SEED}, {SELECTION.replicas} × {', '.join(item.name for item in SELECTION.faults)}"]
 )
+@pytest.mark.slow
 async def test_invariants_hold_under_faults(
     control_plane: ControlPlane, registered_metrics_server: MetricsServer, seed: int
 ) -> None:
@@ -48,6 +49,7 @@ async def test_invariants_hold_under_faults(
 
 
 @pytest.mark.parametrize("seed", [SEED], ids=[f"seed {SEED}"])
+@pytest.mark.slow
 async def test_invariants_hold_across_repeated_kills(
     control_plane: ControlPlane, registered_metrics_server: MetricsServer, seed: int
 ) -> None:
