@@ -267,12 +267,12 @@ def _check_owner(plan: Plan, workload: WorkloadFacts) -> None:
         return
     subjects = [label for label in selection.dimensions if not _PART_LABEL.search(label)]
     is_queue = any(map(QUEUE_NAME.search, (selection.given.name, *subjects)))
-    is_reported_by_each_pod = len(list_values(series, "instance")) > 1
+    is_reported_by_each_pod = any(len(list_values(series, label)) > 1 for label in ("instance", "pod"))
     is_elsewhere = get_scraped_namespace(series[0]) not in ("", workload.namespace)
     if plan.is_counter or ((is_reported_by_each_pod or is_elsewhere) and not is_queue):
         label = subjects[0] if subjects else "job"
         problem = "no label names the workload or its pods, so these may be another workload's series"
-        is_from_pods = not is_queue and any("pod" in name for name in selection.target_labels)
+        is_from_pods = not is_queue and any("pod" in name for name in list_labels(series))
         selection.doubt_label(label, problem, kind=DoubtKind.OTHER_WORKLOAD if is_from_pods else DoubtKind.SERIES)
 
 

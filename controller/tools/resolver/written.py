@@ -44,7 +44,7 @@ from controller.tools.resolver.model import (
     list_values,
     list_varying,
 )
-from controller.tools.resolver.ownership import list_origin_matchers
+from controller.tools.resolver.ownership import NAMESPACE_LABEL, list_origin_matchers
 from controller.tools.resolver.rendering import format_range, rename_pod_label
 from controller.tools.resolver.resolver import NoSeriesError, Resolver
 from controller.tools.resolver.samples import COUNTER_NAME, SCRAPES_PER_WINDOW, compare
@@ -359,6 +359,7 @@ def _require_origin(promql: str, plans: Sequence[Plan]) -> None:
         for plan in plans
     }
     if not any(missing):
+        _require_namespaces(QueryShape(promql))
         return
     matchers = max(missing, key=len)
     problem = (
@@ -370,6 +371,18 @@ def _require_origin(promql: str, plans: Sequence[Plan]) -> None:
         raise UnresolvedError(problem)
     pinned = parse_query(promql, tuple((matcher.label, matcher.value) for matcher in matchers)).text
     raise UnresolvedError(problem, [choose_query(pinned)])
+
+
+def _require_namespaces(shape: QueryShape) -> None:
+    """Raise UnresolvedError for any further selector, such as that of a join, that reads every namespace."""
+    for use in shape.uses:
+        if not any(
+            NAMESPACE_LABEL.search(item.label) and item.operator in ("=", "=~") for item in use.selector.matchers
+        ):
+            raise UnresolvedError(
+                f"any tenant could steer this query through {use.selector}; "
+                'add the namespace of its scrape target, or namespace="" if that has none'
+            )
 
 
 def _name_query(shape: QueryShape, workload: WorkloadFacts) -> str:

@@ -572,6 +572,34 @@ async def test_tenant_with_the_same_job_changes_no_configured_query(bench: Bench
     assert find_faults(Event(), await bench.run(setup, metric, Event(), world)) == []
 
 
+@pytest.mark.parametrize(
+    ("query", "problem"),
+    [
+        ("max(QUEUE})", 'add .*namespace=""'),
+        ('max(QUEUE,namespace="",kubernetes_namespace=""}) and max(up)', "through up"),
+    ],
+)
+async def test_written_query_for_the_chart_must_pin_every_selector(bench: Bench, query: str, problem: str) -> None:
+    setup = SETUPS["cloud-queue-gauge"]
+    request = CreateRequest(query=query.replace("QUEUE", f'{setup.series}{{queue="orders",job="queues-{setup.name}"'))
+    with pytest.raises(UnresolvedError, match=problem):
+        await define_metric(bench.open_resolver(bench.created_s), build_workload(setup, Event(), 0), request)
+
+
+async def test_doctor_accepts_the_query_of_version_0_5(bench: Bench) -> None:
+    setup = SETUPS["django"]
+    series = f'{setup.series}{{pod!=""}}'
+    idle = f'up{{pod!=""}} * sum_over_time(up{{pod!=""}}[106s] offset 5s) and on (job) {series}'
+    query = f"""max by (pod) (sum by (pod, job) (rate({series}[61s] offset 5s)))
+        and max by (pod) (count_over_time({series}[76s] offset 5s)) >= 5
+        and max by (pod) (count_over_time({series}[76s] offset 12s)) >= 5
+        or 0 * (min by (pod) ({idle}) >= 7) unless count by (pod) ({series})"""
+    workload = build_workload(setup, Event(), 0)
+    metric = DerivedMetric("load", query, workload.target, is_per_pod=True)
+    review = await review_metric(bench.open_resolver(bench.created_s), bench.client, workload, metric)
+    assert (review.findings, review.skipped, len(review.queries)) == ([], "", 1)
+
+
 async def test_doctor_reports_assumed_copies_that_differ(bench: Bench) -> None:
     setup = SETUPS["queue-gauge"]
     metric = await get_metric(bench, setup.name)

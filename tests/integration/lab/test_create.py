@@ -51,7 +51,8 @@ def test_only_a_correct_and_confirmed_hpa_is_created() -> None:
     async def main() -> None:
         async with start_lab(load_scenario(SHOP)) as harness:
             await asyncio.sleep(47)
-            listed = json.loads((await run(harness, "metrics deploy/checkout -o json")).output)["metrics"][0]
+            listed, *others = json.loads((await run(harness, "metrics deploy/checkout -o json")).output)["metrics"]
+            assert [item["series"] for item in others] == ["queue_messages_ready"], "another workload's own is left out"
             assert (listed["series"], listed["type"], round(listed["perPod"] * 2)) == (
                 "http_requests_total",
                 "Pods",
