@@ -131,7 +131,7 @@ CASES = {
     "lag": Case(
         ('{namespace="NS",pod="exporter-0",topic="orders"} 30',),
         "metric prometheus-no-data",
-        "needs an External metric",
+        "needs an Object metric",
         3,
         {"metricsQuery": 'avg_over_time(lag{topic="orders"}[10m])'},
     ),
