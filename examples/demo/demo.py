@@ -416,7 +416,7 @@ def print_result(cluster: Cluster, args: argparse.Namespace, flags: list[str], *
     cluster.kubectl("get", "events", "--field-selector=reason=SuccessfulRescale")
     scaled_at = cluster.get_hpa_status().get("lastScaleTime")
     moment = [f"--at={scaled_at}"] if scaled_at and not is_shadow else []
-    run(args.program, "explain", f"{NAMESPACE}/web", *moment, *flags)
+    run(args.program, "explain", f"{NAMESPACE}/web", "--verbose", *moment, *flags)
     announce("The demo is running. Its load falls and rises every few minutes")
     print(f"Open the dashboard:\n  {shlex.join([args.program, 'dashboard', *flags])}")
     print(f"Remove the demo:\n  {cluster.removal}")

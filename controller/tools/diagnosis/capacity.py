@@ -28,6 +28,8 @@ from controller.tools.summary import get_used_samples
 SATURATED_FRACTION: Final = 0.9
 RAISE_MAXIMUM: Final = "if more replicas lower the metric, raise maxReplicas"
 
+_SHARE_MIN: Final = 0.2
+"""A container with a smaller share of its pod's usage is a helper, on which no HPA should scale."""
 _MARGIN: Final = 0.95
 _MEBIBYTE_MILLI: Final = 1000 * 2**20
 
@@ -140,6 +142,8 @@ def check_container_limits(sync: DecidedSync, workload: Workload, findings: Sequ
         for name in _list_throttled(reading, workload):
             own = ContainerResourceMetric("cpu", name, Target(type="Utilization", average_utilization=target))
             changed = with_metrics(sync.inputs, [*pairs, (own, reading)])
+            if DecidedSync(changed).proposed <= sync.replicas:
+                continue  # The other containers hide nothing.
             remedy = f"raise the CPU limit of container {name}"
             outcomes = predict(changed)
             if outcomes is not None and outcomes.shared.replicas > sync.replicas:
@@ -157,7 +161,9 @@ def _list_throttled(reading: ResourceReading, workload: Workload) -> list[str]:
     measured = [item for item in reading.items if item.pod in limits and len(item.containers) > 1]
     counts: Counter[str] = Counter()
     for item in measured:
-        for container in item.containers:
-            limit_nano = limits[item.pod].get(container.name, {}).get("cpu", 0)
-            counts[container.name] += container.usage_milli.get("cpu", 0) * 10**6 >= SATURATED_FRACTION * limit_nano > 0
+        used_nano = {container.name: container.usage_milli.get("cpu", 0) * 10**6 for container in item.containers}
+        significant_nano = _SHARE_MIN * sum(used_nano.values())
+        for name, nano in used_nano.items():
+            limit_nano = limits[item.pod].get(name, {}).get("cpu") or math.inf
+            counts[name] += nano >= max(SATURATED_FRACTION * limit_nano, significant_nano)
     return [name for name, count in counts.items() if count == len(measured)]

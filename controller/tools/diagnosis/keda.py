@@ -52,7 +52,10 @@ def is_idle(workload: Workload) -> bool:
 def check_owner(hpa: Autoscaler, workload: Workload, now_ns: int) -> Iterator[Finding]:
     """Report the faults of an HPA's ScaledObject. Its Events need no permission to read the object itself."""
     if name := get_owner_name(workload.hpa_metadata or {}):
-        unread = OtherAutoscaler(KIND, name, namespace=hpa.namespace, warnings=workload.keda_warnings)
+        # KEDA has created the HPA, so the object has passed its check at least once.
+        unread = OtherAutoscaler(
+            KIND, name, namespace=hpa.namespace, conditions={"Ready": "True"}, warnings=workload.keda_warnings
+        )
         yield from check_scaled_object(find_owner(workload) or unread, now_ns, has_hpa=True)
 
 

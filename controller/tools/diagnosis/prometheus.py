@@ -356,7 +356,8 @@ def apply_review(findings: Sequence[Finding], review: Review) -> list[Finding]:
 
 
 def _is_replaced(finding: Finding, review: Review) -> bool:
-    if finding.code is Code.PROMETHEUS_DOUBTFUL and finding.severity == "advice":  # The review settles a doubt.
+    is_doubt = finding.code is Code.PROMETHEUS_DOUBTFUL or finding.is_inferred
+    if is_doubt and finding.severity == "advice":  # The review settles a doubt.
         return finding.needs_review and not review.skipped
     if (
         finding.code is Code.DATA_INCOMPLETE and review.queries and not review.skipped

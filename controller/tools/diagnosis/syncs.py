@@ -393,7 +393,7 @@ def _check_counter(
     evidence = f"it has only grown for {format_duration(sync.at_ns - history[0].at_ns)}, as a counter does"
     if reading.queries:  # The review knows the type of the series.
         text = f"the query for {name} in {describe_source(trace)} has no rate(), and {evidence}"
-        yield Finding(Code.PROMETHEUS_DOUBTFUL, text, "", "advice", is_inferred=True, needs_review=True, metric=name)
+        yield Finding(Code.PROMETHEUS_WRONG_VALUE, text, "", "advice", is_inferred=True, needs_review=True, metric=name)
     else:  # The source's query is unknown, and a backlog that the pods cannot keep up with looks the same.
         advice = (
             "if it is a counter, scale on its rate; if it is a backlog that the pods cannot drain, raise maxReplicas"

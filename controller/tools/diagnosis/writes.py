@@ -116,7 +116,10 @@ def _describe_present_drop(workload: Workload) -> str:
 
 def _describe_past_drop(workload: Workload, now_ns: int) -> str:
     """Describe the last time that a Deployment's only ReplicaSet shrank without the HPA, which then scaled up again."""
-    if sum(event.count for event in (*workload.rescales, *workload.hpa_warnings)) >= _THROTTLED_COUNT:
+    # The warnings of a new HPA, whose pods have no samples yet, must not hide a drop.
+    has_scaled_down = any(get_event_direction(event) <= 0 for event in workload.rescales)
+    warnings = workload.hpa_warnings if has_scaled_down else ()
+    if sum(event.count for event in (*workload.rescales, *warnings)) >= _THROTTLED_COUNT:
         return ""  # The event of a rescale may have been dropped.
 
     text = ""

@@ -85,6 +85,7 @@ async def test_rules_and_explain_distinguish_causes(
         listing = await asyncio.to_thread(run_cli, "rules", *server, f"--kubeconfig={tmp_path / 'none'}")
         assert {"sessions", "jobs", "healthy"} <= {line.split()[0] for line in listing.lines}
         assert (listing.code, "seriesQuery nothing matches no series" in listing.errors) == (1, True)
+        assert listing.errors.count("has an invalid metricsQuery") == 1
         results = json.loads((await asyncio.to_thread(run_cli, *command, "-o=json")).output)["metrics"]
         assert list(results[0]["values"].values()) == [7.5]
         for result, text in zip(results, expected.values(), strict=True):

@@ -99,3 +99,11 @@ def test_each_container_is_compared_with_its_own_limit(
     ] * is_reported
     assert all("ContainerResource" in item.remedy and "sees 51%" in item.text for item in explained.causes)
     assert any("rises above" in item.description for item in explained.alternatives) != is_reported
+
+
+@pytest.mark.parametrize(("target", "app_milli", "helper_milli"), [(70, 300, 10), (90, 460, 1)])
+def test_small_sidecar_hides_nothing(target: int, app_milli: int, helper_milli: int) -> None:
+    used = {"app": {"cpu": app_milli}, "helper": {"cpu": helper_milli}}
+    sync = build_sync(b.hpa(b.cpu(target)), 2, {"app": {"cpu": 500}, "helper": {"cpu": 10}}, used)
+    limits_nano = {"app": {"cpu": 500 * 10**6}, "helper": {"cpu": 10**7}}
+    assert not diagnose([sync], Workload(requests=sync.pods[0].requests, limits_nano=limits_nano))

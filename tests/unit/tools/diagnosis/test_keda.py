@@ -4,9 +4,14 @@ import pytest
 from msgspec.structs import replace
 
 from controller.api.events import PostedEvent
+from controller.api.selectors import LabelSelector
+from controller.api.spec import MetricIdentifier
+from controller.tools.dashboard.index import get_state
 from controller.tools.diagnosis.keda import check_scaled_object
 from controller.tools.diagnosis.reports import OtherAutoscaler
+from controller.tools.summary import Row
 from tests.support import builders as b
+from tests.unit.tools.diagnosis.test_cluster import make_hpa
 
 SILENT = OtherAutoscaler("ScaledObject", "web", created_ns=b.wall_ns(-3600))
 READY = replace(SILENT, conditions={"Ready": "True"})
@@ -33,3 +38,10 @@ def warn(reason: str, at_s: int) -> OtherAutoscaler:
 )
 def test_severity_of_a_scaled_object(item: OtherAutoscaler, *, has_hpa: bool, severities: list[str]) -> None:
     assert [finding.severity for finding in check_scaled_object(item, b.wall_ns(0), has_hpa=has_hpa)] == severities
+
+
+@pytest.mark.parametrize(("label", "health"), [("scaledobject.keda.sh/name", "ok"), ("queue", "warning")])
+def test_dashboard_shows_zero_replicas_under_keda_as_healthy(label: str, health: str) -> None:
+    identifier = MetricIdentifier("s0-redis", LabelSelector(((label, "web"),)))
+    hpa = make_hpa("web", replace(b.external_metric(average_milli=1), metric=identifier))
+    assert get_state(hpa, Row("shop", "web", 0, 0, limited_by="paused", synced_s=0), ())[0] == health

@@ -28,7 +28,7 @@ def check(syncs: list[DecidedSync]) -> list[tuple[str, str, bool]]:
 @pytest.mark.parametrize(
     ("values", "promql", "expected"),
     [
-        (GROWING, "sum(waited)", [("prometheus-doubtful", "advice", True)]),
+        (GROWING, "sum(waited)", [("prometheus-wrong-value", "advice", True)]),
         (GROWING, "", [("metric-only-growing", "advice", True)]),
         (GROWING, "sum(rate(waited[1m]))", []),
         (GROWING, "count(waited)", []),
