@@ -158,6 +158,21 @@ async def test_developer_sees_the_empty_query(team: Team, installation: Installa
     assert "--metric" not in await expect(team.administrator, "doctor", 'the label code holds "200"', 1)
 
 
+async def test_unreachable_api_is_the_cause_for_every_user(team: Team, installation: Installation) -> None:
+    path = "/apis/apiregistration.k8s.io/v1/apiservices/v1beta1.external.metrics.k8s.io"
+    await team.plane.admin.patch(path, {"spec": {"service": {"port": 1}}})
+    installation.exporter.lines = [f'depth{{namespace="{team.namespace}"}} 90']
+    metric = autoscalers.external("depth", averageValue="10")
+    await team.deploy("web", 2, metric, annotations=annotate("depth", "sum(depth)"))
+    await expect(team.administrator, "shadow web", "the other controller cannot read a metric", 1)
+    for flags in (team.administrator, team.developer):
+        assert "error: " in await expect(flags, "explain web", "Kept 2 replicas: ")
+        output = await expect(flags, "doctor", "api-unavailable", 1)
+        assert "v1beta1.external.metrics.k8s.io" in output
+        assert "1 problem" in output
+        assert "waiting" not in output
+
+
 async def test_scaled_object_is_checked_with_and_without_its_hpa(team: Team) -> None:
     admin = team.plane.admin
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}

@@ -99,8 +99,10 @@ def select_range(
 
 def _build_point(sync: LoggedSync) -> Point:
     inputs = sync.inputs
-    if is_left_to_others(sync.blocked) and (reported := summarize_foreign(inputs)):
-        return reported.point
+    if is_left_to_others(sync.blocked):
+        inputs = inputs.without_extensions()
+        if reported := summarize_foreign(inputs):
+            return reported.point
     return build_point(inputs.now.wall_ns, inputs.autoscaler.spec, inputs.observation.pods, inputs.decide(), sync.write)
 
 

@@ -40,7 +40,7 @@ PODS = {  # The default rules provide these metrics.
     "sesions": "provides the metric sesions",
     "jobs_total": "renames this series to jobs",
     "backlog": "backlog",
-    "unscraped": "needs an External metric",
+    "unscraped": "needs an Object metric",
 }
 
 

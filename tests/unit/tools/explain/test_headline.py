@@ -7,8 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Written
 from controller.tools.explain.report import explain_sync
+from tests.support import builders as b
 from tests.support.recordings.format import Recording
 from tests.support.recordings.replay import replay
 
@@ -46,3 +48,10 @@ def test_headline_is_short_true_and_not_repeated(group: int) -> None:
             sentences = [headline, *(cause.text for cause in explained.causes), *explained.notes, *explained.extensions]
             assert max(Counter(sentences).values()) == 1, sentences
     assert len(shapes) > 100
+
+
+def test_scale_up_from_an_earlier_peak_names_the_peak_and_the_rate_limit() -> None:
+    observed = b.observation(b.scale(2), b.usage(500, 500))
+    inputs = SyncInputs(b.hpa(b.cpu(50)), observed, b.history((6, -60)), b.now())
+    summary = explain_sync(inputs, Written(), search=False).summary
+    assert summary.endswith("it needed 6 within the last 5 min, and the rate limit allows 4.")
