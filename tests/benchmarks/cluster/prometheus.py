@@ -54,6 +54,8 @@ Every sync therefore changes the status, and the status shows how old its data w
 _ADAPTER_FLAGS = ("--client-qps=1000", "--client-burst=2000", "--metrics-relist-interval=1m", "--metrics-max-age=10m")
 """The adapter lists pods for each request, which its default of 5 requests per second would delay."""
 
+_METRIC = autoscalers.pods("requests", averageValue=str(_BASE + _CYCLE_S // 2))
+_HOLD = autoscalers.pods("requests_hold", averageValue="1")
 _SCRAPES_NEEDED = 7
 _VERSIONS = ((MetricsApi.CUSTOM, "v1beta2"),)
 _PROCESSES = ("Controller", "Adapter", "Prometheus", "API server", "etcd")
@@ -103,7 +105,7 @@ async def start_testbed(plane: ControlPlane, apps: list[App], period_s: float) -
             }
             configuration = exporter.configuration().replace(": 1s", f": {period_s * 1000:.0f}ms")
             async with Prometheus.start(Path(name), plane.files.logs / "prometheus.log", configuration) as prometheus:
-                await create_apps(plane, apps, autoscalers.pods("requests", averageValue=str(_BASE + _CYCLE_S // 2)))
+                await create_apps(plane, apps, _METRIC)
                 await wait_until(
                     lambda: prometheus.query(f"count_over_time(up[1h]) >= {_SCRAPES_NEEDED}"),
                     "enough scrapes for a derived rate",
@@ -115,7 +117,7 @@ async def start_testbed(plane: ControlPlane, apps: list[App], period_s: float) -
 
 
 async def _annotate_hpas(plane: ControlPlane, apps: list[App], url: str) -> None:
-    """Give every HPA the query that `create` derives for the first one, without its hold. It names no workload."""
+    """Give every HPA the queries that `create` derives for the first one. They name no workload."""
     command = "create", f"deployment/{apps[0].name}", f"--namespace={apps[0].namespace}"
     flags = "--replace-metric=requests", "--metric=http_requests_total", "--dry-run", "--output=json"
     access = f"--kubeconfig={plane.admin_kubeconfig}", f"--prometheus-url={url}"
@@ -123,9 +125,9 @@ async def _annotate_hpas(plane: ControlPlane, apps: list[App], url: str) -> None
     if not result.output:  # No controller runs yet, so the command exits with 1 after it has printed the manifest.
         raise RuntimeError(result.errors)
     manifest = json.loads(result.output)
-    query, _hold = yaml.safe_load(manifest["metadata"]["annotations"][ANNOTATION]).values()
+    query, hold = yaml.safe_load(manifest["metadata"]["annotations"][ANNOTATION]).values()
 
-    annotations = {ANNOTATION: json.dumps({"requests": f"({query}){_ENCODE_TIME}"})}
+    annotations = {ANNOTATION: json.dumps({"requests": f"({query}){_ENCODE_TIME}", "requests_hold": hold})}
     for app in apps:
         await plane.admin.patch(autoscalers.path(app.namespace, app.name), {"metadata": {"annotations": annotations}})
 
@@ -134,11 +136,15 @@ async def measure(testbed: PrometheusTestbed, case: Case, periods: int) -> Prome
     """Warm up a case and measure it for `periods` sync periods. Only the built-in controller uses an adapter."""
     plane = testbed.plane
     prometheus = testbed.prometheus
+    is_created = case in (CREATED, SERVED_CREATED)
+    metrics = [_METRIC, _HOLD] if is_created else [_METRIC]
+    for app in testbed.apps:
+        await plane.admin.patch(autoscalers.path(app.namespace, app.name), {"spec": {"metrics": metrics}})
     position = plane.audit_log.position()
     processes = {"Prometheus": prometheus.process, "API server": plane.api_server, "etcd": plane.etcd}
     # The data age needs a status update from every sync.
     flags = [f"--prometheus-url={prometheus.url}", "--status-update-budget=0"]
-    if case not in (CREATED, SERVED_CREATED):
+    if not is_created:
         flags.append("--metrics-source=custom=prometheus")
         flags += f"--prometheus-rules={testbed.rules}", "--allow-query-annotations=false"
     is_served = case in (SERVED, SERVED_CREATED)
