@@ -27,7 +27,10 @@ from tests.e2e.prometheus.programs import Prometheus, make_blocks
 from tests.support.tenant_queries import QueryGenerator, generate_pattern
 
 ADDRESS_SPACE_BYTES = 4 << 30
-HANG_S = 30
+TIMEOUT_S = 5
+HANG_S = 25
+"""Prometheus hangs if it has not responded this long after the timeout."""
+
 END_S = 1_700_000_000
 MIB = 1 << 20
 
@@ -92,20 +95,19 @@ async def start_limited(directory: Path) -> AsyncIterator[tuple[aiohttp.ClientSe
     """Start Prometheus with the memory limit. Yield a session for it, and its process ID."""
     async with Prometheus.start(directory, directory / "log") as server:
         resource.prlimit(server.process.pid, resource.RLIMIT_AS, (ADDRESS_SPACE_BYTES, ADDRESS_SPACE_BYTES))
-        timeout = aiohttp.ClientTimeout(HANG_S)
-        async with aiohttp.ClientSession(
-            server.url, timeout=timeout, headers={"Accept-Encoding": "identity"}
-        ) as session:
+        async with aiohttp.ClientSession(server.url, headers={"Accept-Encoding": "identity"}) as session:
             yield session, server.process.pid
 
 
-async def send(session: aiohttp.ClientSession, query: str) -> tuple[str, float]:
+async def send(session: aiohttp.ClientSession, query: str, timeout_s: int = TIMEOUT_S) -> tuple[str, float]:
     """Send a query as the controller does. Return its outcome and its duration in seconds."""
-    form = {"query": restrict_to_namespace(query, "a").text, "timeout": "5s", "time": str(END_S)}
+    form = {"query": restrict_to_namespace(query, "a").text, "timeout": f"{timeout_s}s", "time": str(END_S)}
     start_s = time.monotonic()
     outcome = "FAILED"
     with suppress(aiohttp.ClientError, TimeoutError):
-        async with session.post("/api/v1/query", data=form) as response:
+        async with session.post(
+            "/api/v1/query", data=form, timeout=aiohttp.ClientTimeout(timeout_s + HANG_S)
+        ) as response:
             await response.read()
             outcome = {200: "result", 503: "timeout"}.get(response.status, "error")
     return outcome, time.monotonic() - start_s
@@ -131,17 +133,17 @@ async def screen(directory: Path, queries: list[str]) -> list[Cost]:
     return costs
 
 
-async def measure(directory: Path, query: str) -> Cost:
+async def measure(directory: Path, query: str, timeout_s: int) -> Cost:
     """Run two copies of a query at once, which is what one namespace may do, in a new process."""
     async with start_limited(directory) as (session, pid):
-        results = await asyncio.gather(send(session, query), send(session, query))
+        results = await asyncio.gather(send(session, query, timeout_s), send(session, query, timeout_s))
         status = await asyncio.to_thread(Path(f"/proc/{pid}/status").read_text)
-    outcome, duration_s = max(results, key=lambda result: result[1])
+    outcome, duration_s = max(results, key=lambda result: (result[0] == "FAILED", result[1]))
     peak_kib = re.search(r"VmHWM:\s+(\d+)", status)
     return Cost(query, outcome, duration_s, int(peak_kib[1]) / 1024 if peak_kib else float("nan"))
 
 
-async def run(small: Path, full: Path, count: int, finalist_count: int, random: Random) -> bool:
+async def run(small: Path, full: Path, count: int, finalist_count: int, timeout_s: int, random: Random) -> bool:
     """Print the results as Markdown. Return whether Prometheus responded to every query."""
     await make_blocks("".join(format_samples(1)), small)
     await make_blocks("".join(format_samples(100)), full)
@@ -161,7 +163,7 @@ async def run(small: Path, full: Path, count: int, finalist_count: int, random: 
     print("\n| Case | Outcome | Seconds | Peak MiB | Query |\n| --- | --- | ---: | ---: | --- |")
     outcomes = set()
     for name, query in finalists.items():
-        cost = await measure(full, query)
+        cost = await measure(full, query, timeout_s)
         outcomes.add(cost.outcome)
         print(f"| {name} | {cost.outcome} | {cost.duration_s:.1f} | {cost.size_mib:.0f} | {query} |", flush=True)
     return "FAILED" not in outcomes
@@ -171,11 +173,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--count", type=int, default=2000, help="the number of patterns, and of queries")
     parser.add_argument("--finalists", type=int, default=3, help="how many of each ranking run on all series")
+    parser.add_argument("--timeout", type=int, default=TIMEOUT_S, help="seconds; more stands for a faster server")
     parser.add_argument("--seed", type=int, default=0)
     args = parser.parse_args()
     random = Random(args.seed)  # noqa: S311
     with tempfile.TemporaryDirectory() as small, tempfile.TemporaryDirectory() as full:
-        has_survived = asyncio.run(run(Path(small), Path(full), args.count, args.finalists, random))
+        has_survived = asyncio.run(run(Path(small), Path(full), args.count, args.finalists, args.timeout, random))
     return 0 if has_survived else 1
 
 
