@@ -14,7 +14,6 @@ from controller.kube.leaderelection.elector import LeaderElector
 from controller.kube.leaderelection.shards import ShardElector
 from controller.kube.rest.client import RestClient
 from controller.manager.options import Options
-from controller.metrics.router import MetricsRouter
 from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.util.aio import notify
 from controller.util.clock import Clock
@@ -33,7 +32,6 @@ class Components:
     elector: LeaderElector | ShardElector | None
     informers: InformerFactory
     foreign_writers: ForeignWriterDetector
-    metrics: MetricsRouter
 
 
 class Addon:

@@ -84,9 +84,7 @@ def build_manager(
     scale_informers = informers if options.scale_reads == "cache" else None
     scales = CachedScaleClient(ScaleClient(api.client, api.discovery, options.workers), scale_informers)
     addon = build_addon(
-        Components(
-            options, clock, get_settings, api.client, api.server_info, api.elector, informers, foreign_writers, metrics
-        )
+        Components(options, clock, get_settings, api.client, api.server_info, api.elector, informers, foreign_writers)
     )
     alert_metrics = AlertMetrics()
     informers.autoscalers.add_event_handler(alert_metrics)

@@ -114,7 +114,7 @@ class MetricsRouter:
         prometheus: PrometheusServer | None = None,
     ) -> None:
         """Create a router. `configured` comes first. Other queries with PromQL need `annotated`."""
-        self.prometheus = prometheus
+        self._prometheus = prometheus
         self._ages = ages
         self._annotated = annotated
         self._configured = configured
@@ -208,8 +208,8 @@ class MetricsRouter:
         """Close each client once, even if it serves several families."""
         for source in {id(source): source for chain in self._chains.values() for _, source in chain}.values():
             await source.close()
-        if self.prometheus is not None:
-            await self.prometheus.close()
+        if self._prometheus is not None:
+            await self._prometheus.close()
 
     def _postprocess(self, family: Family, source: str, namespace: str, reading: Reading) -> Reading:
         """Set the reading's origin and drop old samples."""

@@ -49,9 +49,8 @@ def check_pattern(pattern: str) -> None:
         raise PromqlError(f"{subject} has {size_bytes} bytes, the limit is {PATTERN_BYTES_MAX}")
     if not _PATTERN.fullmatch(pattern):
         raise PromqlError(
-            f"{subject} is not allowed: a group may hold only literals and must not repeat; flags, negated classes, "
-            "lazy repeats and classes other than \\d, \\w and [a-z0-9_./:-] are not supported; "
-            "only a class may have a count, up to 16"
+            f"{subject} is outside the grammar: groups hold only literals and do not repeat, only classes such as "
+            "[a-z] have counts (up to 16), and there are no flags or negated classes"
         )
     unescaped = re.sub(_ESCAPED, "", pattern)
     operator_count = sum(map(unescaped.count, "*+?{("))
