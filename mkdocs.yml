@@ -36,7 +36,6 @@ nav:
       - guides/migrate-from-prometheus-adapter.md
       - guides/safeguards.md
       - guides/large-clusters.md
-      - guides/dashboard.md
       - guides/explain.md
       - guides/lint.md
       - guides/lab.md
@@ -54,10 +53,9 @@ nav:
       - reference/cli.md
       - reference/chart-values.md
       - reference/metrics.md
+      - reference/derived-metrics.md
       - reference/metrics-sources.md
       - reference/findings.md
-      - reference/history.md
       - reference/limits.md
       - reference/differences.md
       - reference/behaviour.md
-      - reference/releases.md

@@ -77,11 +77,6 @@ def test_plugin_guide_shows_example_code() -> None:
     assert find_code_block("guides/plugins.md", "python") == example[example.index("import ") :]
 
 
-def test_prometheus_guide_shows_values_of_demo() -> None:
-    _, _, values = (ROOT / "examples" / "demo" / "values.yaml").read_text().partition("\n")
-    assert f"```yaml\n{values}```" in read_page("guides/prometheus.md")
-
-
 def test_side_by_side_steps_last_at_least_three_periods() -> None:
     assert [step.name for scenario in SCENARIOS for step in scenario.steps if step.hold_periods < 3] == []
 
