@@ -129,7 +129,11 @@ class PlanRenderer:
         up = self._select_target("up")
         scrapes = f"sum_over_time({up}[{self._hold_range}])"
         if ignores_young:
-            scrapes += f" and {up} and {up} offset {self._format_intervals(self._needed + 3)}"
+            # Prometheus marks a removed target as stale 2.1 intervals after its last scrape. A hold in that moment
+            # would refill the window, and a whole interval more would let a short outage pass.
+            recent = self._format_intervals(self._needed + 1.2)
+            age = self._format_intervals(self._needed + 3)
+            scrapes = f"sum_over_time({up}[{recent}]) and {up} and {up} offset {age}"
         condition = f"min({scrapes}) >= {self._needed}"
 
         for health in plan.targets.health:
@@ -273,5 +277,5 @@ class PlanRenderer:
         written = tuple(item for item in selector.matchers if item not in self._implied)
         return str(MetricSelector(selector.name, written))
 
-    def _format_intervals(self, count: int) -> str:
-        return format_range(min(count * self._plan.interval_s, _RANGE_MAX_S))
+    def _format_intervals(self, count: float) -> str:
+        return format_range(min(round(count * self._plan.interval_s), _RANGE_MAX_S))

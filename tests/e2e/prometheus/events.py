@@ -89,6 +89,7 @@ class Event:
 EVENTS = {
     "steady": Event(),
     "short restart": Event(outage_s=15),
+    "restart of half a minute": Event(outage_s=30),
     "restart of a minute": Event(outage_s=60),
     "long outage": Event(outage_s=FAULT_S),
     "restart without data": Event(outage_s=30, loses_data=True),
