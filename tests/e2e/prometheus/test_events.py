@@ -182,9 +182,7 @@ class Bench:
             forced[_WORLD] = "none"
         results = [await self.evaluate(query, forced) for query in metric.queries.values()]
         spec = parse_spec({"scaleTargetRef": {}, "maxReplicas": 1000, "metrics": metric.build_metrics(str(TARGET))})
-        # A documented limit: a new pod's average starts from zero, so a rolling update lowers a gauge until it ends.
-        is_rolled_gauge = event.is_rolled_out and metric.is_per_pod and not setup.is_counter
-        window_s = 2 * WINDOW_S if is_rolled_gauge else WINDOW_S
+        window_s = 2 * WINDOW_S if metric.is_per_pod and needs_longer_window(setup, event) else WINDOW_S
         hpa = Autoscaler("shop", "web", spec, Settings(downscale_stabilization_ns=window_s * NANOSECONDS))
 
         syncs = []
@@ -205,6 +203,13 @@ class Bench:
 
 
 _build_pods = functools.cache(b.pods)
+
+
+def needs_longer_window(setup: Setup, event: Event) -> bool:
+    """Return whether this is one of the two documented cases in which a Pods metric needs eight intervals."""
+    if setup.is_counter:
+        return INTERVAL_S < event.outage_s <= 2 * INTERVAL_S  # A pod that missed only one scrape releases the hold.
+    return event.is_rolled_out  # A new pod's average starts from zero.
 
 
 def read(values: Mapping[str, float], pods: Sequence[str], *, is_per_pod: bool) -> Reading:
