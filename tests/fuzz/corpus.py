@@ -159,8 +159,8 @@ def queries() -> dict[str, str]:
     return {
         "requests": 'sum by (pod) (rate(http_requests_total{code!~"5..",job="web"}[2m]))',
         "orders waiting": 'sum(queue_depth{queue="orders"} offset 1m) or vector(0)',
-        "share": "errors_total / on (pod) group_left (node) (requests_total > bool 1)",
-        "peak": r'max_over_time(label_replace(up{a="\"x"}, "b", `$1`, "a", "(.*)")[10m:30s] offset 1h)',
+        "share": "errors_total / on (pod) group_left (node) max by (pod, node) (requests_total > bool 1)",
+        "peak": r'max_over_time(label_replace(up{a="\"x"}, "b", `$1`, "a", "(.+)")[5m:30s] offset 1h)',
     }
 
 

@@ -66,7 +66,8 @@ def test_strict_and_ignore(flags: str, code: int) -> None:
 def test_every_manifest_warning_can_be_ignored() -> None:
     source = (ROOT / "controller/tools/lint/rules.py").read_text()
     assert {Code[name].value for name in re.findall(r"\bCode\.([A-Z0-9_]+)", source)} - WARNING_CODES == {
-        "unknown-field"
+        "unknown-field",
+        "query-name-clash",
     }
 
 
