@@ -24,7 +24,10 @@ class Event(msgspec.Struct, frozen=True, gc=False):
 
 
 class PostedEvent(msgspec.Struct, frozen=True):
-    """An Event object from the API server. It occurred `count` times between two Unix times."""
+    """An Event object from the API server. It occurred `count` times between two Unix times.
+
+    `is_series` is set if it was repeated through events.k8s.io, whose clients update `last_ns` only every 30 minutes.
+    """
 
     type: str
     reason: str
@@ -32,6 +35,7 @@ class PostedEvent(msgspec.Struct, frozen=True):
     count: int
     first_ns: int
     last_ns: int
+    is_series: bool = False
 
 
 DUPLICATE_CONTROLLER_FIX: Final = (

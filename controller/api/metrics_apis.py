@@ -16,7 +16,10 @@ from controller.api.spec import (
 )
 from controller.api.status import Status
 
-EMPTY_QUERY: Final = "the query returned no data"
+EMPTY_QUERY_REASON: Final = "EmptyQueryResult"
+"""A stable code for the commands. It is part of the message, because no other field reaches the HPA's status."""
+
+EMPTY_QUERY: Final = f"the query returned no data ({EMPTY_QUERY_REASON})"
 """The error for a query without series. The status carries it to users who cannot reach hpa-controller."""
 
 

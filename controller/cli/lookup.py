@@ -2,7 +2,7 @@
 
 import argparse
 import difflib
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -30,6 +30,14 @@ from controller.util.clock import SystemClock
 _SUGGESTIONS_MAX: Final = 3
 
 
+class MissingHpaError(CommandError):
+    """No HPA matches the arguments. `findings` are about the matching ScaledObjects that should have one."""
+
+    def __init__(self, message: str, scaled_objects: Sequence[OtherAutoscaler]) -> None:
+        self.findings = list(keda.check_without_hpa(scaled_objects, SystemClock().now().wall_ns))
+        super().__init__("; ".join((message, *map(format_message, self.findings))))
+
+
 async def check_selected_namespace(args: argparse.Namespace) -> None:
     """Raise `UsageError` if the arguments name a namespace that does not exist. Call this after an empty result."""
     namespace = (args.hpa or "").rpartition("/")[0] or args.namespace
@@ -51,10 +59,9 @@ async def check_selected_hpa(args: argparse.Namespace) -> None:
             names = await _list_names(client, "horizontalpodautoscalers", namespace)
             if name not in names:
                 snapshot = await _read_without_hpa(client, namespace)
-                reasons = _describe_scaled_objects(item for item in snapshot.without_hpa if item.name == name)
-                raise CommandError(
-                    f"HPA {namespace}/{name} not found{reasons or await _suggest_hpa(client, name, names)}"
-                )
+                matching = [item for item in snapshot.without_hpa if item.name == name]
+                suggestion = "" if matching else await _suggest_hpa(client, name, names)
+                raise MissingHpaError(f"HPA {namespace}/{name} not found{suggestion}", matching)
 
 
 async def _suggest_hpa(client: RestClient, name: str, neighbors: list[str]) -> str:
@@ -129,16 +136,10 @@ async def find_hpa_of_workload(args: argparse.Namespace, *, may_lack_hpa: bool =
     if matching and may_lack_hpa:
         return f"{matching[0].namespace}/{matching[0].name}"
     unchecked = "".join(f"; not checked: {text}" for text in snapshot.skipped)
-    raise CommandError(f"no HPA in this namespace scales {args.hpa}{_describe_scaled_objects(matching)}{unchecked}")
+    raise MissingHpaError(f"no HPA in this namespace scales {args.hpa}{unchecked}", matching)
 
 
 async def _read_without_hpa(client: RestClient, namespace: str) -> Snapshot:
     reader = ClusterReader(client, namespace)
     snapshot = await reader.add_reports(Snapshot(await reader.read_hpas()))
     return replace(snapshot, skipped=tuple(reader.skipped))
-
-
-def _describe_scaled_objects(items: Iterable[OtherAutoscaler]) -> str:
-    """Return what KEDA reports about ScaledObjects without an HPA, as the end of a sentence."""
-    findings = keda.check_without_hpa(list(items), SystemClock().now().wall_ns)
-    return "".join(f"; {format_message(finding)}" for finding in findings)

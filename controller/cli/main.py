@@ -331,6 +331,8 @@ def run_command(command: ModuleType, args: argparse.Namespace) -> int:
         message = str(error)
         code = EXIT_UNREACHABLE
     except CommandError as error:
+        if hasattr(command, "explain_error") and command.explain_error(args, error):
+            return error.code
         message = str(error)
         code = error.code
     return print_error(message, code)

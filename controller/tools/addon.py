@@ -55,7 +55,7 @@ class Introspection(Addon):
             autoscalers.get, components.elector, options.identity, options.shard, options.namespaces
         )
         self._sync_log = SyncLog(capacity_bytes=options.sync_log_mib * 2**20)
-        self._summaries = SummaryStore()
+        self._summaries = SummaryStore(is_shadow=options.shadow)
         self._comparator = ShadowComparator(period_s=period_s)
         foreign_writers.add_listener(self._comparator.on_foreign_write)
         for observer in (self._sync_log, self._summaries, self._comparator):
@@ -125,13 +125,16 @@ class Introspection(Addon):
         standby = self._availability.check_leader()
         role = "Standby" if standby else "Leader"
         if options.shadow:
-            role = "Shadow"
+            role = "Serving metrics" if options.served_families else "Shadow"
         name = options.identity.rpartition("_")[0]
         if options.shard is not None:
             role += f" of shard {options.shard.index} (of {options.shard.total})"
             name += f" (shard {options.shard.index} of {options.shard.total})"
         details = (note.text for note in self._informers.get_health_notes())
         notes = tuple(filter(None, (standby, self._informers.not_ready_reason(), *details)))
+        if options.shadow and options.served_families:  # Its own decisions are of no use on a managed cluster.
+            return ControllerStatus(role, name, notes)
+
         compared = self._comparator.counts.total()
         failed = self._comparator.counts["failed"]
         agreeing = compared - failed - self._comparator.replica_differences_total

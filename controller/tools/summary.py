@@ -4,7 +4,7 @@
 """
 
 import math
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, Literal
 
 import msgspec
@@ -47,16 +47,18 @@ from controller.api.spec import (
 from controller.tools.errors import describe_bug
 from controller.tools.formatting import format_amount, metric_name, resource_name
 from controller.tools.holds import describe_hold, find_holds, have_only_holds_failed
+from controller.tools.keda import is_keda_metric
 from controller.util.timestamps import NANOSECONDS, format_rfc3339
 
 PATH: Final = "/top"
 NS_PER_MS: Final = 1_000_000
 TREND_SYNCS: Final = 40
 
-Limit = Literal["", "max", "min", "rate", "window", "paused", "hold", "failed", "error", "extension", "unknown"]
+Limit = Literal["", "max", "min", "rate", "window", "paused", "keda", "hold", "failed", "error", "extension", "unknown"]
 """The constraint on the replica count, or the reason no count was computed. Empty if unconstrained.
 
-Only a state that was read from a status can have the limit `unknown`.
+Only a state that was read from a status can have the limit `unknown`. Only a row can have the limit `keda`, for a
+target at zero replicas that KEDA starts.
 """
 
 LIMITS: Final[dict[str, Limit]] = {
@@ -422,12 +424,14 @@ def build_rows(
     wall_ns: int,
     period_s: float,
     duplicates: Collection[str] = (),
+    describe_unsynced: Callable[[HorizontalPodAutoscaler, int], HpaState | None] = lambda *_: None,
 ) -> list[Row]:
     """Build rows sorted by namespace and name. `duplicates` holds the keys that a second installation also scales."""
     rows = []
     for hpa, summary in snapshot:
         try:
-            rows.append(build_row(hpa, summary, wall_ns, period_s, twin=hpa.key in duplicates))
+            state = summary or describe_unsynced(hpa, wall_ns)
+            rows.append(build_row(hpa, state, wall_ns, period_s, twin=hpa.key in duplicates))
         except Exception as error:  # noqa: BLE001  # One tenant's HPA must not end the list of all others.
             rows.append(Row(hpa.namespace, hpa.name, error=describe_bug(error)))
     return sorted(rows, key=lambda row: (row.namespace, row.name))
@@ -448,6 +452,8 @@ def build_row(
         )
     if summary is not None:
         metric = summary.metric
+        is_at_zero = summary.limited_by == "paused" and not summary.point.current
+        awaits_keda = is_at_zero and any(map(is_keda_metric, spec.metrics))
         ratio = summary.ratio
         last_ns = summary.last_scale_ns
         since_s = (wall_ns - summary.at_ns) / NANOSECONDS
@@ -460,7 +466,7 @@ def build_row(
             current=metric.format(metric.value or 0) if metric else "",
             target=metric.format(metric.target or 0) if metric else "",
             ratio=round(ratio, 4) if ratio is not None and math.isfinite(ratio) else None,
-            limited_by=summary.limited_by,
+            limited_by="keda" if awaits_keda else summary.limited_by,
             last_scale=_format_timestamp(last_ns),
             last_scale_s=None if last_ns is None else round((wall_ns - last_ns) / NANOSECONDS, 1),
             synced_s=round(since_s, 1),

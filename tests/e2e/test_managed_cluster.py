@@ -193,6 +193,7 @@ async def test_scaled_object_is_checked_with_and_without_its_hpa(team: Team) -> 
     without_address = team.administrator[:-1]
     for command in ("doctor", "doctor scaledobject/jobs", "doctor deploy/web", "explain deploy/web", "explain jobs"):
         assert "ScaledObject jobs" in await expect(without_address, command, "no such Secret", 1)
+    await expect(without_address, "explain jobs", "No decision: KEDA has created no HPA. problem: ", 1)
     await expect(team.developer, "doctor", "not checked: cannot list scaledobjects")
 
     labels = {"scaledobject.keda.sh/name": "jobs"}
@@ -208,6 +209,7 @@ async def test_scaled_object_is_checked_with_and_without_its_hpa(team: Team) -> 
     idle = [{"type": "Ready", "status": "True"}, {"type": "Active", "status": "False"}]
     await admin.patch(f"{path}/jobs", {"status": {"conditions": idle}})
     await expect(team.administrator, "doctor", "no problem found")
+    await expect(team.administrator, "top", " keda ")
     event = {
         "metadata": {"name": "failed"},
         "involvedObject": {"kind": "ScaledObject", "namespace": team.namespace, "name": "jobs"},

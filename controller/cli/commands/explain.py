@@ -28,8 +28,9 @@ from controller.cli.output import (
     print_styled,
     wrap_block,
 )
+from controller.tools.diagnosis.finding import ReportedFinding
 from controller.tools.diagnosis.remedies import ALL_PERMISSIONS
-from controller.tools.errors import EXIT_OK, ResponseError, UsageError
+from controller.tools.errors import EXIT_OK, CommandError, ResponseError, UsageError
 from controller.tools.explain.history import fold
 from controller.tools.explain.response import (
     DETAIL_SUMMARY,
@@ -156,6 +157,20 @@ async def run(args: argparse.Namespace) -> int:
                 )
             shown = latest
     return EXIT_OK
+
+
+def explain_error(args: argparse.Namespace, error: CommandError) -> bool:
+    """Print an explanation if the error is that KEDA has created no HPA. Return whether it was printed."""
+    from controller.cli.lookup import MissingHpaError
+
+    if not isinstance(error, MissingHpaError) or args.output != "text":
+        return False
+    for finding in error.findings:
+        cause = ReportedFinding.from_finding(finding)
+        lines = ("No decision: KEDA has created no HPA.", "", _format_cause(cause))
+        fix = (f"  {line}" for line in cause.format_fix())
+        print_styled([Text(cause.about, style="bold"), *_wrap((*lines, *fix), get_width())])
+    return bool(error.findings)
 
 
 def _guess_moment(args: argparse.Namespace) -> Moment:
@@ -304,15 +319,19 @@ def _is_repeated(line: str, said: str) -> bool:
     return bool(colon) and ending in said
 
 
+def _format_cause(cause: ReportedFinding) -> str:
+    label = "problem" if cause.severity == "problem" else "warning"
+    if cause.is_inferred:
+        label = "possible cause"
+    return f"{label}: {cause.text} [{cause.code}]"
+
+
 def _format_diagnosis(explained: Explanation, key: str, *, verbose: bool) -> Iterator[str]:
     """Yield each cause that the headline does not name, its fix, and the error unless a cause explains it."""
     causes = explained.causes
     for cause in causes:
-        label = "problem" if cause.severity == "problem" else "warning"
-        if cause.is_inferred:
-            label = "possible cause"
         if cause.text not in explained.summary:
-            yield from ("", f"{label}: {cause.text} [{cause.code}]")
+            yield from ("", _format_cause(cause))
         yield from (f"  {line}" for line in cause.format_fix(key))
 
     is_diagnosed = any(cause.severity == "problem" and cause.link != "response" for cause in causes)

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from controller.kube.rest.client import RestClient
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import ReportedFinding
-from controller.tools.diagnosis.keda import check_scaled_object
+from controller.tools.diagnosis.keda import check_scaled_object, classify_activity
 from controller.tools.diagnosis.reader import ClusterReader
 from controller.tools.explain.response import ExplainResponse
 from controller.tools.shell import kubectl, mention
@@ -23,10 +23,12 @@ async def add_scaled_object(response: ExplainResponse, client: RestClient | None
         note = f"the conditions of ScaledObject {name} were not checked; see {doctor}"
         return replace(response, notes=(*response.notes, note))
 
+    has_all_values = bool(explained.metrics) and not explained.error
+    activity = classify_activity(response.syncs[-1].replicas, has_all_values=has_all_values)
     reader = ClusterReader(client, response.hpa.partition("/")[0])
     for item in await reader.read_scaled_objects():
         if item.name == name:
-            findings = check_scaled_object(item, SystemClock().now().wall_ns, has_hpa=True)
+            findings = check_scaled_object(item, SystemClock().now().wall_ns, activity)
             own = (ReportedFinding.from_finding(replace(finding, link=finding.code.link)) for finding in findings)
             others = (cause for cause in explained.causes if cause.code != Code.SCALED_OBJECT_FAILING)
             explained = replace(explained, causes=(*own, *others))

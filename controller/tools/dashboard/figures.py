@@ -5,6 +5,7 @@ Colors are names of CSS variables, so that figures follow the theme. Times are U
 """
 
 import html
+import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import cycle
 from typing import Any, Final, Literal
@@ -52,6 +53,7 @@ _Panel = tuple[str, list[Trace]]
 
 _REPLICAS_PX: Final = 270
 _METRIC_PX: Final = 150
+_HOVER_COLUMNS: Final = 60
 _TITLE_PX: Final = 46
 _BOUND_RATIO_MAX: Final = 5
 _MARKERS_MAX: Final = 500
@@ -137,7 +139,9 @@ def _build_bounds(points: Sequence[Point]) -> Iterator[Trace]:
 def _build_event_markers(events: Sequence[TimelineEvent]) -> Iterator[Trace]:
     for kind, (name, symbol, color) in _MARKERS.items():
         if rows := [
-            (event.at_ms, event.replicas, event.text.partition(": ")[0][:60]) for event in events if event.kind == kind
+            (event.at_ms, event.replicas, textwrap.shorten(event.text, _HOVER_COLUMNS, placeholder=" …"))
+            for event in events
+            if event.kind == kind
         ]:
             visible = len(rows) <= _MARKERS_MAX or "legendonly"
             yield _build_markers(name, rows, color, symbol, 12) | {"hoverinfo": "x+text", "visible": visible}

@@ -18,7 +18,6 @@ from controller.tools.dashboard.model import (
 )
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, ReportedFinding
-from controller.tools.diagnosis.keda import is_keda_metric
 from controller.tools.diagnosis.rules import diagnose
 from controller.tools.diagnosis.snapshot import Snapshot
 from controller.tools.summary import (
@@ -35,6 +34,7 @@ _STATES: Final[dict[str, tuple[Health, str]]] = {
     "max": ("warning", "At maximum"),
     "paused": ("warning", "Paused"),
     "hold": ("warning", "Scale-down blocked"),
+    "keda": ("ok", "At zero"),
     "min": ("ok", "At minimum"),
     "rate": ("warning", "Rate limited"),
     "extension": ("ok", "Set by extension"),
@@ -58,10 +58,7 @@ class HpaIndex:
         for finding in self.findings:
             for key in finding.keys:
                 self.findings_by_key[key].append(finding)
-        self.health = {
-            key: get_state(self._hpas[key], row, self.findings_by_key.get(key, ()))[0]
-            for key, row in self._rows.items()
-        }
+        self.health = {key: get_state(row, self.findings_by_key.get(key, ()))[0] for key, row in self._rows.items()}
         self.namespaces = sorted({hpa.namespace for hpa in hpas})
         lags_s = sorted(row.lag_s or 0.0 for row in self._rows.values()) or [0.0]
         self.lag_s = lags_s[len(lags_s) * 99 // 100]
@@ -113,7 +110,7 @@ class HpaIndex:
         spec = hpa.spec
         findings = self.findings_by_key.get(hpa.key, ())
         scaled_ns = hpa.status.last_scale_ns
-        health, state = get_state(hpa, row, findings)
+        health, state = get_state(row, findings)
         return HpaRow(
             key=hpa.key,
             target=f"{spec.target.kind} {spec.target.name}",
@@ -153,15 +150,12 @@ class HpaIndex:
                 return 0
 
 
-def get_state(hpa: HorizontalPodAutoscaler, row: Row, findings: Sequence[Finding]) -> tuple[Health, str]:
+def get_state(row: Row, findings: Sequence[Finding]) -> tuple[Health, str]:
     """Return an HPA's health and a label for its state. `findings` are sorted by severity."""
     health, label = _STATES.get(row.limited_by, ("ok", "Steady"))
     if row.synced_s is None and not row.error:
         health = "pending"
         label = "Not synced yet"
-    elif row.limited_by == "paused" and not row.replicas and any(map(is_keda_metric, hpa.spec.metrics)):
-        health = "ok"
-        label = "At zero"
     elif health == "ok" and row.desired is not None and row.replicas is not None and row.desired != row.replicas:
         label = ("Would scale" if row.not_written else "Scaling") + (" up" if row.desired > row.replicas else " down")
     if findings and health != "problem":

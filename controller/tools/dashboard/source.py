@@ -246,7 +246,7 @@ class LocalSource:
             syncs = self.sync_log.get_latest({hpa.key for hpa in suspects[:_DIAGNOSED_MAX]})
 
             def build() -> HpaIndex:
-                rows = build_rows(snapshot, now.wall_ns, self.period_s, duplicates)
+                rows = build_rows(snapshot, now.wall_ns, self.period_s, duplicates, self.summaries.describe_unsynced)
                 decided = [replay_for_diagnosis(sync.decode()) for sync in syncs]
                 return HpaIndex(
                     replace(
@@ -262,7 +262,9 @@ class LocalSource:
             return index
 
     def _build_row(self, hpa: HorizontalPodAutoscaler, index: HpaIndex, rank: float = 0) -> HpaRow:
-        return index.build_row(hpa, self.summaries.get(hpa.key), self.now().wall_ns, self.period_s, rank)
+        wall_ns = self.now().wall_ns
+        state = self.summaries.get(hpa.key) or self.summaries.describe_unsynced(hpa, wall_ns)
+        return index.build_row(hpa, state, wall_ns, self.period_s, rank)
 
     async def _get_events(self, hpa: HorizontalPodAutoscaler) -> tuple[list[PostedEvent], str]:
         if self.client is None:

@@ -11,14 +11,21 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Scale
 from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Autoscaler, Gates, has_value_target
-from controller.tools.diagnosis.capacity import RAISE_MAXIMUM
+from controller.tools.diagnosis.capacity import RAISE_MAXIMUM, suggest_at_max
 from controller.tools.diagnosis.codes import Code, Link, Trait
 from controller.tools.diagnosis.finding import Finding, Snippet, format_count, format_target, suggest_safeguard
 from controller.tools.diagnosis.metrics_apis import explain_api_error
 from controller.tools.diagnosis.outcomes import HOW_TO_TELL
 from controller.tools.diagnosis.pods import is_starting
 from controller.tools.diagnosis.remedies import Remedy
-from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, ServedApis, TargetKey, Workload, get_target_key
+from controller.tools.diagnosis.snapshot import (
+    UNKNOWN_WORKLOAD,
+    DecidedSync,
+    ServedApis,
+    TargetKey,
+    Workload,
+    get_target_key,
+)
 from controller.tools.formatting import format_duration, plural, resource_name
 from controller.tools.holds import list_loads
 from controller.tools.shell import kubectl
@@ -228,7 +235,11 @@ def check_sample_ages(hpas: Hpas, rows: Mapping[str, Row]) -> Iterator[Finding]:
 
 
 def check_at_max(
-    hpas: Hpas, now_ns: int, findings: Sequence[Finding], rows: Mapping[str, Row] | None = None
+    hpas: Hpas,
+    now_ns: int,
+    findings: Sequence[Finding],
+    syncs: Mapping[str, DecidedSync],
+    rows: Mapping[str, Row] | None = None,
 ) -> Iterator[Finding]:
     """Report HPAs that maxReplicas has limited for a long time, unless a higher maximum would not help."""
     explained = {finding.about for finding in findings if finding.code.inflates or finding.code is Code.PINNED_AT_MAX}
@@ -246,6 +257,8 @@ def check_at_max(
                 has_value_target(metric) or resource_name(metric) == "memory" for metric in list_loads(hpa.spec.metrics)
             ):
                 remedy = "check that more replicas lower the metric, which is often false for memory and Value targets"
+            elif (sync := syncs.get(hpa.key)) and sync.proposed > sync.replicas:
+                remedy = suggest_at_max(sync)
             yield Finding(Code.PINNED_AT_MAX, text, remedy, "advice", about=hpa.key)
 
 

@@ -9,6 +9,7 @@ import msgspec
 
 from controller.api.spec import Reference
 from controller.tools.diagnosis.remedies import Remedy
+from controller.tools.keda import SCALED_OBJECT_LABEL
 from controller.tools.shell import Command, kubectl
 from controller.util.text import to_one_line
 
@@ -44,7 +45,7 @@ KEDA: Final = Tool(
     "KEDA",
     r"\bkeda\b",
     "ScaledObject",
-    ("scaledobject.keda.sh/name",),
+    (SCALED_OBJECT_LABEL,),
     "check the ScaledObject's pause annotations and fallback, and let only one autoscaler scale the target",
     holds_zero=True,
 )

@@ -8,15 +8,15 @@ from typing import Final
 
 from controller.api.annotations import get_queries
 from controller.api.conditions import SCALING_ACTIVE
-from controller.api.metrics_apis import EMPTY_QUERY, METRICS_APIS, MetricsApi
+from controller.api.metrics_apis import EMPTY_QUERY_REASON, METRICS_APIS, MetricsApi
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import ExternalMetric, MetricSpec, ObjectMetric, PodsMetric, get_source_name
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.ecosystem import KEDA, METRICS_SERVER, find_tool
 from controller.tools.diagnosis.finding import Finding, Snippet, format_count
-from controller.tools.diagnosis.keda import is_keda_metric
 from controller.tools.diagnosis.remedies import Remedy
 from controller.tools.diagnosis.snapshot import ApiProvider, ServedApis
+from controller.tools.keda import is_keda_metric
 from controller.tools.shell import kubectl
 
 UNAVAILABLE: Final = ("the server is currently unable to handle the request", "service unavailable")
@@ -231,7 +231,7 @@ def is_named_in(metric: MetricSpec, error: str) -> bool:
 
 def is_empty_query(error: str, *, has_own_sources: bool) -> bool:
     """Return whether an error proves that a query ran without a result. Any adapter can cause upstream's error."""
-    return EMPTY_QUERY in error or (has_own_sources and _EMPTY_RESULT in error)
+    return EMPTY_QUERY_REASON in error or (has_own_sources and _EMPTY_RESULT in error)
 
 
 def suggest_query_fix(

@@ -26,7 +26,15 @@ from controller.api.observed import (
     Sample,
     Scale,
 )
-from controller.api.spec import ExternalMetric, MetricSpec, ObjectMetric, PodsMetric, has_value_target
+from controller.api.spec import (
+    ExternalMetric,
+    MetricSpec,
+    ObjectMetric,
+    PodsMetric,
+    Target,
+    get_effective_target,
+    has_value_target,
+)
 from controller.tools.formatting import format_replicas, resource_name
 from controller.tools.holds import find_holds
 from controller.tools.summary import get_values_milli
@@ -74,6 +82,23 @@ def predict(inputs: SyncInputs) -> Outcomes | None:
     shared = _settle(inputs, ready, is_shared=True)
     constant = _settle(inputs, ready, is_shared=False)
     return Outcomes(shared, constant) if shared and constant else None
+
+
+def describe_other_target_type(inputs: SyncInputs, metric: MetricSpec) -> str:
+    """Return the result of switching a metric between Value and AverageValue, as the end of a remedy, or ""."""
+    if not isinstance(metric, ObjectMetric | ExternalMetric) or metric not in inputs.autoscaler.metrics:
+        return ""
+
+    amount_milli = get_effective_target(metric).amount
+    target = Target(type="Value", value_milli=amount_milli)
+    if has_value_target(metric):
+        target = Target(type="AverageValue", average_value_milli=amount_milli)
+    metrics = [replace(metric, target=target) if item == metric else item for item in inputs.autoscaler.metrics]
+    outcomes = predict(with_metrics(inputs, list(zip(metrics, inputs.observation.readings, strict=False))))
+    if outcomes is None:
+        return ""
+    text = f"; with the same amount and the present value, {outcomes}"
+    return text if outcomes.shared == outcomes.constant else f"{text}; {HOW_TO_TELL}"
 
 
 def _settle(inputs: SyncInputs, ready: Sequence[Pod], *, is_shared: bool) -> Outcome | None:

@@ -28,6 +28,7 @@ from controller.metrics.prometheus.promql.queries import restrict_to_namespace
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, format_resource_type
 from controller.tools.diagnosis.metrics_apis import NOT_INSTALLED, is_empty_query, is_named_in, suggest_query_fix
+from controller.tools.diagnosis.outcomes import describe_other_target_type
 from controller.tools.diagnosis.reports import get_field
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, DecidedSync, Review, Workload
 from controller.tools.diagnosis.spec import ANNOTATIONS_PATH
@@ -54,7 +55,9 @@ DERIVE: Final = "derive a replacement and see its effect; without --dry-run, the
 DERIVE_UNINSTALLED: Final = "derive a replacement and see its effect; only hpa-controller can apply it"
 
 
-def check_query_annotation(hpa: Autoscaler, manifest: Mapping[str, Any]) -> Iterator[Finding]:
+def check_query_annotation(
+    hpa: Autoscaler, manifest: Mapping[str, Any], sync: DecidedSync | None = None
+) -> Iterator[Finding]:
     """Report queries that the controller rejects, and queries that no metric uses."""
     written = get_field(manifest, "metadata.annotations", dict).get(ANNOTATION)
     path = (*ANNOTATIONS_PATH, ANNOTATION)
@@ -77,7 +80,7 @@ def check_query_annotation(hpa: Autoscaler, manifest: Mapping[str, Any]) -> Iter
                 finding = replace(finding, remedy=DERIVE, snippet=(command,))
             yield finding
         elif name in metrics and name not in holds:
-            findings = _check_text(metrics[name], QueryShape(query), has_hold=name in holds.values())
+            findings = _check_text(metrics[name], QueryShape(query), sync, has_hold=name in holds.values())
             yield from (replace(finding, path=path) for finding in findings)
 
         if name not in metrics:
@@ -96,13 +99,16 @@ def _find_refusal(query: str, hpa: Autoscaler) -> str:
     return ""
 
 
-def _check_text(metric: _NamedMetric, shape: QueryShape, *, has_hold: bool) -> Iterator[Finding]:
+def _check_text(
+    metric: _NamedMetric, shape: QueryShape, sync: DecidedSync | None, *, has_hold: bool
+) -> Iterator[Finding]:
     name = metric.metric.name
     if shape.has_unchecked_zero and not has_hold:
         yield report_unguarded(name)
     if has_value_target(metric) and shape.is_sum:
         text = f"the query for {name} {VALUE_ON_SUM}"
         remedy = "set the target's type to AverageValue, unless more pods lower the value"
+        remedy += describe_other_target_type(sync.inputs, metric) if sync else ""
         yield Finding(Code.PROMETHEUS_WRONG_VALUE, text, remedy, "advice", metric=metric_name(metric))
 
 

@@ -29,6 +29,8 @@ _HPA_CONTROLLERS: Final = re.compile("kube-controller-manager|hpa-controller|k3s
 """The field managers of HPA controllers. Some distributions run kube-controller-manager under another name."""
 _BAD_IF_TRUE: Final = re.compile("Fail|Error|Degraded|Stalled|Invalid|Paused|Fallback|ResizePending")
 _BAD_IF_FALSE: Final = ("Progressing", "Ready", "PodScheduled", "Reconciled", "Synced")
+_SOME_TRIGGERS_FAIL: Final = "PartialTriggerError"
+"""KEDA reports this fault with the status Unknown."""
 _STARTING: Final = ("ContainerCreating", "PodInitializing", "ContainersNotReady", "ContainersNotInitialized")
 """The reasons that every pod passes through."""
 _CONTAINER_STATUSES: Final = ("status.initContainerStatuses", "status.containerStatuses")
@@ -45,6 +47,7 @@ class OtherAutoscaler(msgspec.Struct, frozen=True):
         target: The kind and name of the workload.
         conditions: The status of each condition, by type.
         warnings: The Warning events of a ScaledObject, oldest first.
+        is_zero_unreachable: Whether a ScaledObject sets minReplicaCount 0, but all of its triggers need a pod.
     """
 
     kind: str
@@ -56,6 +59,7 @@ class OtherAutoscaler(msgspec.Struct, frozen=True):
     created_ns: int = 0
     conditions: Mapping[str, str] = {}
     warnings: tuple[PostedEvent, ...] = ()
+    is_zero_unreachable: bool = False
 
 
 def get_field(value: Any, path: str, kind: type[_T]) -> _T:
@@ -79,6 +83,7 @@ def list_faults(raw: Any) -> tuple[str, ...]:
     for item in get_field(raw, "status.conditions", list):
         name, status, reason, message = (get_field(item, key, str) for key in ("type", "status", "reason", "message"))
         is_bad = _BAD_IF_TRUE.search(name) if status == "True" else status == "False" and name in _BAD_IF_FALSE
+        is_bad = is_bad or reason == _SOME_TRIGGERS_FAIL
         if is_bad and (reason or message) and reason not in _STARTING:
             faults.append(to_one_line(f"{name}={status} ({': '.join(filter(None, (reason, message)))})"))
     return tuple(faults[:_CONDITIONS_MAX])
@@ -166,6 +171,7 @@ def decode_event(raw: Any) -> PostedEvent:
         count=max(get_field(raw, "count", int) or get_field(raw, "series.count", int), 1),
         first_ns=first_ns,
         last_ns=max(last_ns or first_ns, first_ns),
+        is_series=bool(get_field(raw, "series", dict)),
     )
 
 
@@ -190,4 +196,20 @@ def decode_autoscaler(raw: Any, kind: str, name: str) -> tuple[tuple[str, str], 
     }
     namespace = get_field(raw, "metadata.namespace", str)
     created_ns = get_time_ns(raw, "metadata.creationTimestamp")
-    return target, OtherAutoscaler(kind, name, resources, list_faults(raw), namespace, target, created_ns, conditions)
+    return target, OtherAutoscaler(
+        kind,
+        name,
+        resources,
+        list_faults(raw),
+        namespace,
+        target,
+        created_ns,
+        conditions,
+        is_zero_unreachable=_is_zero_unreachable(raw),
+    )
+
+
+def _is_zero_unreachable(raw: Any) -> bool:
+    types = {get_field(item, "type", str) for item in get_field(raw, "spec.triggers", list)}
+    needs_pods = bool(types) and types <= {"cpu", "memory"}
+    return needs_pods and get_field(raw, "spec", dict).get("minReplicaCount") == 0

@@ -25,6 +25,7 @@ from controller.api.spec import (
 from controller.tools.diagnosis.capacity import SATURATED_FRACTION, describe_excess_usage, suggest_cure
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, Severity, suggest_safeguard
+from controller.tools.diagnosis.outcomes import describe_other_target_type
 from controller.tools.diagnosis.snapshot import TEMPLATE_HASH_LABELS, DecidedSync, Workload
 from controller.tools.formatting import (
     describe_negative_series,
@@ -266,6 +267,7 @@ def _check_not_falling(sync: DecidedSync, workload: Workload, earlier: Sequence[
         text = f"{name} has a Value target, which runs to the maximum unless more replicas lower the value"
     else:
         text = f"{name} is above its target, and this kind of metric often does not fall as replicas are added"
+    remedy += describe_other_target_type(sync.inputs, metric)
     text = "; ".join(filter(None, (text, describe_excess_usage(sync))))
     yield Finding(Code.METRIC_NOT_FALLING, text, ". Or ".join(filter(None, (suggest_cure(sync), remedy))), severity)
 

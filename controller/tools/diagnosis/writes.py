@@ -3,6 +3,7 @@
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import Any, Final
 
 from controller.api.conditions import ABLE_TO_SCALE
@@ -11,8 +12,9 @@ from controller.api.observed import Scale
 from controller.api.spec import Autoscaler
 from controller.api.status import Status
 from controller.tools.diagnosis.codes import Code
-from controller.tools.diagnosis.ecosystem import KEDA, find_tool, suggest_replicas_fix
+from controller.tools.diagnosis.ecosystem import KEDA, find_origin, find_tool, suggest_replicas_fix
 from controller.tools.diagnosis.finding import Finding, Snippet, build_target_snippet, format_target
+from controller.tools.diagnosis.remedies import Remedy
 from controller.tools.diagnosis.reports import HANDOVER_MANAGER, get_time_ns
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, DecidedSync, Workload
 from controller.tools.formatting import format_duration, format_replicas
@@ -26,6 +28,8 @@ _THROTTLED_COUNT: Final = 20
 _THROTTLED_GAP_NS: Final = 5 * 60 * NANOSECONDS
 """After a burst of about `_THROTTLED_COUNT` events, client-go updates an object's events only this often."""
 _DROP_AGE_MAX_NS: Final = 30 * 60 * NANOSECONDS
+_EVENT_TTL_NS: Final = 60 * 60 * NANOSECONDS
+"""The default of kube-apiserver's --event-ttl. An older scale-down has left no trace."""
 _EVENT_DELAY_NS: Final = 30 * NANOSECONDS
 _NEW_SIZE: Final = re.compile(r"New size: ([0-9]{1,10});")
 _SCALING: Final = re.compile(
@@ -83,7 +87,7 @@ def check_reverted(
         text += format_target(hpa.spec.target)
     elif workload.origin:
         text += f"; {workload.origin} manages {format_target(hpa.spec.target)}"
-    remedy, commands = suggest_replicas_fix(hpa.spec.target, workload.writer, workload.origin)
+    remedy, commands = _suggest_fix(hpa, workload)
     snippet: Snippet = commands
     if not workload.writer:
         remedy += "; this command shows each writer"
@@ -97,10 +101,46 @@ def check_dropped(hpa: Autoscaler, workload: Workload, now_ns: int, findings: Se
     if is_reported or not workload.rescales or find_tool(workload.writer) is KEDA or hpa.spec.extensions.pause:
         return
 
-    if drop := _describe_present_drop(workload) or _describe_past_drop(workload, now_ns):
-        remedy, commands = suggest_replicas_fix(hpa.spec.target, workload.writer, workload.origin)
+    drop = _describe_present_drop(workload) or _describe_past_drop(workload, now_ns)
+    if drop := drop or _describe_implied_drop(workload, now_ns):
+        remedy, commands = _suggest_fix(hpa, workload)
         text = f"{format_target(hpa.spec.target)} dropped {drop}, and no rescale of the HPA explains that"
         yield Finding(Code.REPLICAS_SET, text, f"unless that was intended: {remedy}", "advice", snippet=commands)
+
+
+def _suggest_fix(hpa: Autoscaler, workload: Workload) -> Remedy:
+    origin = workload.origin
+    may_be_operator = origin is not None and origin.tool is None and find_tool(workload.writer) is None
+    if may_be_operator and origin == find_origin(workload.hpa_metadata or {}):
+        return Remedy(
+            f"{origin} also owns this HPA, so its operator should leave the count alone: remove any replica count "
+            f"from {origin}; if it has none, upgrade the operator or report this to its maintainers"
+        )
+    return suggest_replicas_fix(hpa.spec.target, workload.writer, origin)
+
+
+def _describe_implied_drop(workload: Workload, now_ns: int) -> str:
+    """Describe a scale-up to a count that the HPA had already reached. This needs no events of the target."""
+    origins = filter(None, (workload.origin, find_origin(workload.hpa_metadata or {})))
+    may_rest_at_zero = any(origin.tool and origin.tool.holds_zero for origin in origins)
+    may_lack_events = sum(event.count for event in (*workload.rescales, *workload.hpa_warnings)) >= _THROTTLED_COUNT
+    if may_rest_at_zero or may_lack_events:
+        return ""
+
+    since_ns = now_ns - _EVENT_TTL_NS
+    scale_ups: set[tuple[int, int]] = set()
+    for event in workload.rescales:
+        size = _NEW_SIZE.search(event.message)
+        if size and get_event_direction(event) > 0:
+            scale_ups |= {(event.first_ns, int(size[1])), (event.last_ns, int(size[1]))}
+        else:
+            since_ns = max(since_ns, event.last_ns)
+
+    for (at_ns, new), (before_ns, old) in pairwise(sorted(scale_ups, reverse=True)):
+        age_ns = max(now_ns - at_ns, 0)
+        if new <= old and before_ns > since_ns and age_ns <= _DROP_AGE_MAX_NS:
+            return f"from {format_replicas(old)} before the scale-up to {new} ({format_duration(age_ns)} ago)"
+    return ""
 
 
 def _describe_present_drop(workload: Workload) -> str:

@@ -40,6 +40,7 @@ from controller.tools.client.rules import check_syntax, render_example
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, Severity
 from controller.tools.diagnosis.holds import REPAIR_TARGET, check_window
+from controller.tools.diagnosis.outcomes import describe_other_target_type
 from controller.tools.diagnosis.prometheus import (
     DERIVE,
     DERIVE_UNINSTALLED,
@@ -130,7 +131,7 @@ async def review_sync(
         if not isinstance(metric, NamedMetric) or index in held_names:
             continue
         name = metric.metric.name
-        reviewer = _MetricReviewer(inputs, hpa, workload, metric, review, holds.get(name))
+        reviewer = _MetricReviewer(inputs, hpa, workload, metric, review, holds.get(name), sync=sync)
         try:
             if name in triggers:
                 await reviewer.review_trigger(triggers[name])
@@ -184,6 +185,8 @@ class _MetricReviewer:
         metric: NamedMetric,
         review: Review,
         hold: Reading | None,
+        *,
+        sync: SyncInputs,
     ) -> None:
         if isinstance(metric, ObjectMetric) and metric.described.kind != "Namespace":
             workload = msgspec.structs.replace(workload, services=(*workload.services, metric.described.name))
@@ -196,6 +199,7 @@ class _MetricReviewer:
         self._name = metric.metric.name
         self._review = review
         self._hold = hold
+        self._sync = sync
         rules = inputs.rules or AdapterRules()
         self._rules = rules.external if isinstance(metric, ExternalMetric) else rules.custom
         self._rule: DiscoveryRule | None = None
@@ -477,14 +481,15 @@ class _MetricReviewer:
             return
 
         severity: Severity = "problem" if is_certain and inferred else "advice"
+        outcome = describe_other_target_type(self._sync, self._metric)
         if self._is_trigger:
-            self._add(Code.PROMETHEUS_WRONG_VALUE, text, f"set the trigger's metricType to {wanted}", severity)
+            self._add(Code.PROMETHEUS_WRONG_VALUE, text, f"set the trigger's metricType to {wanted}{outcome}", severity)
             return
         command = await self._build_command(check.shape) if severity == "problem" else None
         if command is None and not check.faults:
             written = get_queries(self._hpa.metadata).by_metric.get(self._name, query)
             command = self._format_command(f"--query={written.strip()}", f"--target-type={wanted}")
-        self._add(Code.PROMETHEUS_WRONG_VALUE, text, f"set the target's type to {wanted}", severity, command)
+        self._add(Code.PROMETHEUS_WRONG_VALUE, text, f"set the target's type to {wanted}{outcome}", severity, command)
 
     async def _check_lag(self, check: QueryCheck, proposed: int | None) -> None:
         """Report a long range, but only while the derived query asks for another replica count."""

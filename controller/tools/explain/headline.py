@@ -11,11 +11,11 @@ from controller.api.conditions import SCALED_TO_ZERO
 from controller.api.spec import Autoscaler
 from controller.api.status import Status
 from controller.tools.diagnosis.finding import Finding
-from controller.tools.diagnosis.keda import is_keda_metric
 from controller.tools.explain.limits import describe_constraint
 from controller.tools.explain.response import MetricExplanation
 from controller.tools.formatting import format_replicas, plural
 from controller.tools.holds import HELD
+from controller.tools.keda import is_keda_metric
 from controller.tools.summary import find_binding_effect, find_deciding_metric, find_hold, find_limit
 
 _TOLERATED: Final = (Rule.WITHIN_TOLERANCE, Rule.FILLED_WITHIN_TOLERANCE)
@@ -89,7 +89,7 @@ def _list_reasons(inputs: SyncInputs, decision: Decision, metrics: Sequence[Metr
     if limit == "paused" and decision.path is Path.METRICS:
         return [effect.message for effect in decision.effects if effect.name == "pause"]
     if (effect := find_binding_effect(decision)) is not None:
-        return [effect.message, effect.message.partition(" (")[0], f"the {effect.name} extension decided"]
+        return [effect.message, f"the {effect.name} extension decided"]
 
     failed = [metric.name for metric in metrics if metric.error]
     if limit == "hold" and not failed:

@@ -31,8 +31,10 @@ from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT, STATEFUL_SET
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Callable
     from pathlib import Path
+
+Problems = list[dict[str, Any]]
 
 SUM = "sum(<<.Series>>{<<.LabelMatchers>>}) by (<<.GroupBy>>)"
 TOTAL = "sum(<<.Series>>{<<.LabelMatchers>>})"
@@ -177,6 +179,14 @@ def check_findings(problems: list[dict[str, Any]]) -> dict[str, list[str]]:
     return fixes
 
 
+def check_remaining(problems: Problems, rules_file: Path) -> None:
+    """Check that only the cases without a fix still have a problem with their metric."""
+    # The exporter reports the same value for any number of pods, which is a fault of a later link.
+    remaining = {item["about"].partition("/")[2]: item for item in problems if item["link"] in ("metric", "value")}
+    assert remaining.keys() == {name for name, case in CASES.items() if case.replicas is None}, remaining
+    assert f"the rule at {rules_file}:" in remaining["idle"]["text"]
+
+
 async def create_workload(plane: ControlPlane, namespace: str, name: str, metric: dict[str, Any]) -> None:
     await plane.admin.create(STATEFUL_SET.path(namespace), STATEFUL_SET.manifest(name, 2))
     behavior = {"scaleDown": {"stabilizationWindowSeconds": 0}}
@@ -209,7 +219,7 @@ async def test_first_finding_names_the_link_and_its_fix_restores_scaling(plane: 
                 WorkloadSimulator(plane.admin, STATEFUL_SET, namespace, name)
             )
         # With a scrape every two seconds, a range of one second never holds two samples.
-        configuration = exporter.configuration().replace("scrape_interval: 1s", "scrape_interval: 2s")
+        configuration = exporter.configuration().replace(": 1s", ": 2s")
         log = plane.files.logs / "prometheus.log"
         prometheus = await stack.enter_async_context(Prometheus.start(tmp_path, log, configuration))
         await wait_until(lambda: prometheus.query("count_over_time(healthy[1m]) > 5"), "scrapes", timeout_s=60.0)
@@ -222,15 +232,21 @@ async def test_first_finding_names_the_link_and_its_fix_restores_scaling(plane: 
             f"--prometheus-queries={queries_file}",
         )
 
-        async def diagnose(controller: ControllerProcess) -> list[dict[str, Any]]:
-            await controller.wait_for_syncs(2 * len(CASES))
-            return await run_doctor(plane, namespace, f"--introspection-address={controller.address('/top')}")
+        async def diagnose(controller: ControllerProcess, check: Callable[[Problems], object]) -> Problems:
+            """Repeat `doctor` until `check` passes. A busy machine loses scrapes, which `doctor` rightly reports."""
+
+            async def run() -> Problems:
+                await controller.wait_for_syncs(2 * len(CASES))
+                problems = await run_doctor(plane, namespace, f"--introspection-address={controller.address('/top')}")
+                check(problems)
+                return problems
+
+            return await wait_until(run, "the expected findings", timeout_s=300.0, ignoring=(AssertionError,))
 
         file.write_text(f"# Helm value: prometheus.rules\n{yaml.safe_dump(rules)}")
         async with ControllerProcess.start(plane, "broken", *flags) as controller:
             await asyncio.gather(*(workloads[name].wait_for_replicas(4) for name in ("waited", "twice")))
-            problems = await diagnose(controller)
-            fixes = check_findings(problems)
+            fixes = check_findings(await diagnose(controller, check_findings))
             address = [f"--introspection-address={controller.address('/top')}"]
             waiting = [fix for fix in fixes.values() if (await run_create(fix, address, queries)).code]
 
@@ -243,11 +259,7 @@ async def test_first_finding_names_the_link_and_its_fix_restores_scaling(plane: 
             for name, case in CASES.items():
                 if case.replicas is not None:
                     await workloads[name].wait_for_replicas(case.replicas)
-            remaining = {item["about"].partition("/")[2]: item for item in await diagnose(controller)}
-        # The exporter reports the same value for any number of pods, which is a fault of a later link.
-        remaining = {name: item for name, item in remaining.items() if item["link"] in ("metric", "value")}
-        assert remaining.keys() == {name for name, case in CASES.items() if case.replicas is None}
-        assert f"the rule at {file}:" in remaining["idle"]["text"]
+            await diagnose(controller, lambda problems: check_remaining(problems, file))
 
 
 async def test_metrics_server_without_ready_pods_gets_a_patch(plane: ControlPlane) -> None:

@@ -4,14 +4,17 @@ from msgspec.structs import replace
 
 from controller.algorithm.record import SyncRecord
 from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.spec import Autoscaler
 from controller.tools.introspection.reports import NO_CONTROLLER, summarize_foreign
+from controller.tools.status import drop_extension_conditions, summarize_status
 from controller.tools.summary import HpaState, is_left_to_others, summarize
 
 
 class SummaryStore:
     """Sync observer and HPA event handler that keeps a summary of each HPA's last sync."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_shadow: bool = False) -> None:
+        self._is_shadow = is_shadow
         self._summaries: dict[str, HpaState] = {}
 
     def __call__(self, sync: SyncRecord) -> None:
@@ -37,3 +40,11 @@ class SummaryStore:
     def get(self, key: str) -> HpaState | None:
         """Return the summary for `namespace/name`, or None before the first sync."""
         return self._summaries.get(key)
+
+    def describe_unsynced(self, hpa: HorizontalPodAutoscaler, wall_ns: int) -> HpaState | None:
+        """Return the state in the status if another controller scales every HPA, or else None. It is thread-safe."""
+        if not self._is_shadow or hpa.problem is not None:
+            return None
+        autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec).without_extensions()
+        state = summarize_status(autoscaler, drop_extension_conditions(hpa.status), wall_ns)
+        return None if state is None else replace(state, left_to_others="shadow")

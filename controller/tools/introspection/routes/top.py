@@ -60,7 +60,9 @@ def build_top_route(
         problem = availability.check_leader()
 
         def render() -> bytes:
-            rows = build_rows(filter_by_labels(snapshot, selector), now_ns, options.sync_period_s, duplicates)
+            rows = build_rows(
+                filter_by_labels(snapshot, selector), now_ns, options.sync_period_s, duplicates, top.describe_unsynced
+            )
             return msgspec.json.encode(
                 TopResponse(
                     tuple(rows),

@@ -8,10 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from controller.algorithm.record import SyncInputs
-from controller.api.observed import ContainerUsage, PodUsage, ResourceReading
+from controller.api.observed import ContainerUsage, ExternalReading, PodUsage, ResourceReading
 from controller.api.spec import Autoscaler
 from controller.tools.diagnosis.capacity import suggest_cure
-from controller.tools.diagnosis.outcomes import Outcome, predict
+from controller.tools.diagnosis.outcomes import Outcome, describe_other_target_type, predict
 from controller.tools.diagnosis.snapshot import DecidedSync, Workload
 from controller.tools.explain.report import explain_sync
 from tests.support import builders as b
@@ -107,3 +107,17 @@ def test_small_sidecar_hides_nothing(target: int, app_milli: int, helper_milli: 
     sync = build_sync(b.hpa(b.cpu(target)), 2, {"app": {"cpu": 500}, "helper": {"cpu": 10}}, used)
     limits_nano = {"app": {"cpu": 500 * 10**6}, "helper": {"cpu": 10**7}}
     assert not diagnose([sync], Workload(requests=sync.pods[0].requests, limits_nano=limits_nano))
+
+
+@pytest.mark.parametrize(
+    ("field", "outcome"),
+    [
+        ("value_milli", "the HPA settles at 3 replicas"),
+        ("average_milli", "settles at 6 replicas if the pods share the load, but stays above its target"),
+    ],
+)
+def test_other_target_type_states_its_result(field: str, outcome: str) -> None:
+    metric = b.external_metric(value_milli=10) if field == "value_milli" else b.external_metric(average_milli=10)
+    observation = b.observation(b.scale(2), ExternalReading((30,)), pods=b.pods(2))
+    inputs = SyncInputs(b.hpa(metric, replicas_max=10), observation, b.history(), b.now())
+    assert outcome in describe_other_target_type(inputs, metric)
