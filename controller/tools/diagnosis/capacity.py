@@ -149,7 +149,7 @@ def check_container_limits(sync: DecidedSync, workload: Workload, findings: Sequ
             if outcomes is not None and outcomes.shared.replicas > sync.replicas:
                 remedy = (
                     f"add a ContainerResource metric for container {name} with a target of {target}%: at the present "
-                    f"usage, {outcomes}; {HOW_TO_TELL}. Or {remedy}"
+                    f"usage, which the limit may keep below the demand, {outcomes}; {HOW_TO_TELL}. Or {remedy}"
                 )
             text = f"container {name} is at its CPU limit in every pod, while the HPA sees {seen}% (target {target}%)"
             yield Finding(Code.UTILIZATION_UNREACHABLE, text, remedy, container=name)

@@ -75,7 +75,8 @@ def test_reverted_writes_name_the_writer_until_they_stop() -> None:
     ("rescales", "codes"),
     [
         ((event(UP, 5, -60, 0),), ["write-reverted"]),
-        ((event(UP, 5, -600, -540),), []),
+        ((event(UP, 5, -600, -540),), ["replicas-set"]),
+        ((event(UP, 5, -2400, -2340),), []),
         ((event(UP, 3, -90_000, 0),), []),
         ((event(COMBINED_PREFIX + UP, 5, -60, 0),), []),
         ((event(UP, 5, -60, 0), event(COMBINED_PREFIX + UP, 1, -30, -30)), []),
