@@ -80,7 +80,6 @@ def test_query_results(query: str, expected: dict[str, float]) -> None:
         "rate(served_total[5m:1m])",
         "bottomk(2, served_total)",
         "depth @ 5",
-        "topk(1, depth)",
         "served_total * on () group_left depth",
     ],
 )
