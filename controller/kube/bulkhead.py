@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Hashable
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NoReturn
 from weakref import WeakValueDictionary
 
 from cachetools import LRUCache
@@ -26,7 +26,12 @@ RETRY_WAIT_MAX_S: Final = 60.0
 """The longest wait for a retry. Afterwards, the HPA can still scale up on its other metrics."""
 
 NAMESPACE_PERMITS: Final = 2
-FAST_S: Final = 0.5
+"""The queries that a namespace's tenant wrote and that may run at a time."""
+
+SLOW_TRUSTED_PERMITS: Final = 10
+"""The same for the administrator's queries that are slow. Together they are charged like one query of the tenant."""
+
+FAST_S: Final = 1.0
 """A query that takes at most this long is not charged to its namespace."""
 
 SLOW_S_PER_S: Final = 0.5
@@ -34,6 +39,12 @@ SLOW_S_PER_S: Final = 0.5
 
 ABANDONED_S: Final = 15.0
 """The time for which a query without a response keeps its namespace's permit. The source may still be running it."""
+
+STALL_S: Final = 8.0
+"""Fast queries stop waiting if those before them have all turned slow for this long, and no other query was fast."""
+
+STALL_MAX_S: Final = 30.0
+"""The same time while the source is fast for other queries."""
 
 
 class BulkheadError(TransportError):
@@ -46,7 +57,7 @@ class RequestOutcome:
 
     Attributes:
         has_failed: Whether the request failed without an exception.
-        responded_s: The loop time at which the source had finished its work, or None. Only `tenant_permit` needs it.
+        responded_s: The loop time at which the source had finished its work, or None. Only the budget needs it.
     """
 
     has_failed: bool = False
@@ -54,25 +65,20 @@ class RequestOutcome:
 
 
 class _NamespacePools:
-    """The permits of one namespace. New and slow queries also need the one `slow` permit, so fast ones can pass."""
+    """The permits of one namespace. New and slow queries also need the one `slow` permit, so fast ones can pass.
+
+    Attributes:
+        are_new_queries_fast: Whether a new query was fast, and no query has been slow since.
+        stalled_since_s: The loop time since which every query that used to be fast has been slow, or None.
+    """
 
     def __init__(self) -> None:
         self.all = FairSemaphore(NAMESPACE_PERMITS, keeps_reserve=False)
         self.slow = FairSemaphore(1, keeps_reserve=False)
-        self.abandoned_count = 0
-
-    def keep_for_abandoned(self, permits: ExitStack) -> None:
-        """Release `permits` only after `ABANDONED_S`, and reject the queries that would wait for that."""
-
-        def release() -> None:
-            self.abandoned_count -= 1
-            permits.close()
-
-        self.abandoned_count += 1
-        asyncio.get_running_loop().call_later(ABANDONED_S, release)
-        self.slow.reject_waiters()
-        if self.abandoned_count == NAMESPACE_PERMITS:
-            self.all.reject_waiters()
+        self.slow_trusted = FairSemaphore(SLOW_TRUSTED_PERMITS, keeps_reserve=False)
+        self.has_abandoned = False
+        self.are_new_queries_fast = False
+        self.stalled_since_s: float | None = None
 
 
 class _Pool(FairSemaphore):
@@ -91,7 +97,7 @@ class Bulkhead:
     half of the permits. The more of them wait, the shorter their timeout is, so that each is retried about once per
     `ROTATION_S`, however many others hang.
 
-    A query that a tenant wrote must also fit into the budget of its namespace. See `tenant_permit`.
+    A Prometheus query must also fit into the budget of its namespace. See `tenant_permit` and `trusted_permit`.
     """
 
     def __init__(
@@ -116,6 +122,7 @@ class Bulkhead:
         self._quarantined: LRUCache[int, bool] = LRUCache(QUARANTINED_MAX)
         self._namespaces: WeakValueDictionary[str, _NamespacePools] = WeakValueDictionary()
         self._budget = TimeBudget(SLOW_S_PER_S, _get_time_s)
+        self._last_fast_s = float("-inf")
 
     @asynccontextmanager
     async def permit(self, key: Hashable, group: Hashable = None) -> AsyncIterator[RequestOutcome]:
@@ -164,11 +171,7 @@ class Bulkhead:
         pools = self._namespaces.setdefault(namespace, _NamespacePools())
         with ExitStack() as permits:
             if not await self._enter_namespace(key, namespace, pools, permits):
-                self._budget.keep_turn(namespace, key)
-                raise BulkheadError(
-                    f"request not sent: namespace {namespace} has spent its query budget on queries that timed out or "
-                    f"took over {FAST_S:g} s; make them cheaper, or check whether the server is overloaded"
-                )
+                self._reject(key, namespace)
             async with self.permit((key, namespace)) as outcome:
                 start_s = _get_time_s()
                 is_cancelled = False
@@ -182,32 +185,108 @@ class Bulkhead:
                     duration_s = (outcome.responded_s or _get_time_s()) - start_s
                     is_abandoned = not has_response and (is_cancelled or duration_s > FAST_S)
                     if is_abandoned:
-                        pools.keep_for_abandoned(permits.pop_all())
+                        self._keep_for_abandoned(pools, permits)
                     if is_abandoned or duration_s > FAST_S:
-                        self._charge(key, namespace, pools, duration_s)
+                        self._record_slow(key, namespace, pools, duration_s)
                     elif has_response and not outcome.has_failed:
+                        self._record_fast(key, namespace, pools)
+
+    @asynccontextmanager
+    async def trusted_permit(self, key: Hashable, namespace: str, group: Hashable) -> AsyncIterator[RequestOutcome]:
+        """Hold a `permit` for an administrator's query, which a tenant's selectors and series can make slow.
+
+        Only a query whose last response was slow needs the budget, because a rule's query is new whenever pods change.
+
+        Raises:
+            BulkheadError: The request timed out or was not sent, for example because the budget is spent.
+        """
+        pools = self._namespaces.setdefault(namespace, _NamespacePools())
+        was_slow = self._budget.was_slow(namespace, key)
+        with ExitStack() as permits:
+            if was_slow:
+                if not self._budget.admit(namespace, key) or not await pools.slow_trusted.acquire():
+                    self._reject(key, namespace)
+                permits.callback(pools.slow_trusted.release)
+            async with self.permit((key, namespace), group) as outcome:
+                start_s = _get_time_s()
+                try:
+                    yield outcome
+                finally:
+                    duration_s = (outcome.responded_s or _get_time_s()) - start_s
+                    # The quarantine limits a query that only hangs, and lets it recover sooner after an outage.
+                    has_response = outcome.responded_s is not None
+                    if duration_s > FAST_S and (has_response or was_slow):
+                        self._charge(key, namespace, pools, duration_s / SLOW_TRUSTED_PERMITS)
+                    elif has_response and was_slow:
                         self._budget.record_fast(namespace, key)
 
     async def _enter_namespace(self, key: Hashable, namespace: str, pools: _NamespacePools, permits: ExitStack) -> bool:
-        """Acquire the namespace's permits on `permits`. Return False if the query is rejected."""
-        was_fast = self._budget.was_fast(namespace, key)
-        usable_count = NAMESPACE_PERMITS if was_fast else 1
-        if pools.abandoned_count >= usable_count or not self._budget.admit(namespace, key):
-            return False
-        for pool in (pools.all,) if was_fast else (pools.slow, pools.all):
-            if not await pool.acquire():
+        """Acquire the namespace's permits on `permits`. Return False if the budget rejects the query."""
+        slow_permit = permits.enter_context(ExitStack())
+        if not self._budget.was_fast(namespace, key):
+            is_admitted = not pools.has_abandoned and self._budget.admit(namespace, key)
+            if not is_admitted or not await pools.slow.acquire():
                 return False
-            permits.callback(pool.release)
+            slow_permit.callback(pools.slow.release)
+
+        if not await pools.all.acquire():
+            raise BulkheadError("request not sent: the queries before it have all become slow or are timing out")
+        permits.callback(pools.all.release)
+
+        # After a restart all queries are new, and need both permits to keep their period.
+        if pools.are_new_queries_fast and not self._budget.was_slow(namespace, key):
+            slow_permit.close()
         return True
 
-    def _charge(self, key: Hashable, namespace: str, pools: _NamespacePools, duration_s: float) -> None:
+    def _reject(self, key: Hashable, namespace: str) -> NoReturn:
+        self._budget.keep_turn(namespace, key)
+        raise BulkheadError(
+            f"request not sent: namespace {namespace} has spent its query budget on queries that timed out or "
+            f"took over {FAST_S:g} s; make them cheaper, or check whether the server is overloaded"
+        )
+
+    def _record_fast(self, key: Hashable, namespace: str, pools: _NamespacePools) -> None:
+        if not self._budget.was_fast(namespace, key):
+            pools.are_new_queries_fast = True
+        pools.stalled_since_s = None
+        self._budget.record_fast(namespace, key)
+
+    def _record_slow(self, key: Hashable, namespace: str, pools: _NamespacePools, duration_s: float) -> None:
         has_become_slow = self._budget.was_fast(namespace, key)
-        if self._budget.charge(namespace, key, duration_s) > 0:
-            return
-        pools.slow.reject_waiters()
+        pools.are_new_queries_fast = False
+        self._charge(key, namespace, pools, duration_s)
         if has_become_slow:
-            # The waiting queries may all be slow now. Their HPAs must still be able to scale up on other metrics.
+            if pools.stalled_since_s is None:
+                pools.stalled_since_s = _get_time_s() - duration_s
+            self._reject_if_stalled(pools)
+
+    def _keep_for_abandoned(self, pools: _NamespacePools, permits: ExitStack) -> None:
+        """Take over `permits` for `ABANDONED_S`, and reject the queries that would wait for them."""
+        if pools.has_abandoned:
+            return  # The last permit stays available for fast queries.
+        kept = permits.pop_all()
+
+        def release() -> None:
+            pools.has_abandoned = False
+            self._reject_if_stalled(pools)
+            kept.close()
+
+        pools.has_abandoned = True
+        asyncio.get_running_loop().call_later(ABANDONED_S, release)
+        pools.slow.reject_waiters()
+
+    def _reject_if_stalled(self, pools: _NamespacePools) -> None:
+        if pools.stalled_since_s is None:
+            return
+        is_source_fast = self._last_fast_s > pools.stalled_since_s + FAST_S
+        if _get_time_s() - pools.stalled_since_s >= (STALL_MAX_S if is_source_fast else STALL_S):
+            # The waiting queries are probably slow too. Their HPAs must still be able to scale up on other metrics.
             pools.all.reject_waiters()
+
+    def _charge(self, key: Hashable, namespace: str, pools: _NamespacePools, duration_s: float) -> None:
+        if self._budget.charge(namespace, key, duration_s) <= 0:
+            pools.slow.reject_waiters()
+            pools.slow_trusted.reject_waiters()
 
     async def _wait_for_retry(self, stack: AsyncExitStack) -> float | None:
         """Acquire a retry permit on `stack`. Return the shortened timeout, or None for the regular timeout."""
@@ -238,6 +317,8 @@ class Bulkhead:
 
     def _record(self, digest: int, pools: list[_Pool], start_s: float, *, has_failed: bool) -> None:
         now_s = _get_time_s()
+        if not has_failed and now_s - start_s <= FAST_S:
+            self._last_fast_s = now_s
         is_timeout = has_failed and now_s - start_s >= self._timeout_s / 2
         was_quarantined = self._quarantined.pop(digest, False)
         if is_timeout or (has_failed and now_s - start_s >= SLOW_FAILURE_S):

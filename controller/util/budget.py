@@ -48,6 +48,14 @@ class TimeBudget:
         """Return whether a request was fast the last time. A new request was not."""
         return self._last_rounds.get(hash((namespace, key))) == _FAST
 
+    def was_slow(self, namespace: str, key: Hashable) -> bool:
+        """Return whether a request was charged the last time. A new request was not."""
+        return self._last_rounds.get(hash((namespace, key)), _FAST) != _FAST
+
+    def is_spent(self, namespace: str) -> bool:
+        """Return whether the namespace has no time left."""
+        return self._refill(namespace).balance_s <= 0
+
     def admit(self, namespace: str, key: Hashable) -> bool:
         """Return whether a request may start now. If not, it keeps its turn."""
         if self.was_fast(namespace, key):

@@ -88,8 +88,10 @@ class PrometheusServer:
         scope = query.scope
         if scope.is_annotated:
             permit = self._queries.tenant_permit(query.text, scope.namespace)
+        elif scope.namespace:
+            permit = self._queries.trusted_permit(query.text, scope.namespace, scope.rule_line)
         else:
-            permit = self._queries.permit((query.text, scope.namespace), scope.rule_line)
+            permit = self._queries.permit(query.text)
 
         # Configured queries get the limits of annotations too, because tenants write the series that they read.
         is_limited = scope.is_annotated or bool(scope.value_path)

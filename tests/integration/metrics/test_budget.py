@@ -1,4 +1,4 @@
-"""The budget of a namespace's annotated queries, through the production router and real sockets, in virtual time."""
+"""The budget of a namespace's queries, through the production router and real sockets, in virtual time."""
 
 import asyncio
 import re
@@ -13,6 +13,9 @@ from msgspec.structs import replace
 from controller.metrics import ExternalQuery, MetricIdentifier, ReadFailure
 from controller.metrics.cache import IS_SERVED
 from controller.metrics.options import ServerSettings, SourceSettings
+from controller.metrics.prometheus.responses import PrometheusError
+from controller.metrics.prometheus.scope import Scope, ScopedQuery
+from controller.metrics.prometheus.server import PrometheusServer
 from controller.metrics.registry import build_metrics_router
 from controller.metrics.router import MetricsRouter
 from controller.util.fairness import REQUESTER, Requester
@@ -84,15 +87,67 @@ async def open_world(**latencies_s: float) -> AsyncIterator[World]:
             await world.router.close()
 
 
-def test_thousand_fast_queries_keep_their_period_with_two_in_flight() -> None:
+def test_thousand_hpas_with_two_queries_keep_their_period_with_two_in_flight() -> None:
     async def main() -> None:
         async with open_world(fast=0.01) as world:
             for _ in range(2):
-                reads = await asyncio.gather(*(world.read(f"fast{number}") for number in range(1000)))
+                reads = await asyncio.gather(*(world.read(f"fast{number}") for number in range(2000)))
                 assert {read.error for read in reads} == {""}
                 assert max(read.duration_s for read in reads) < PERIOD_S
                 await asyncio.sleep(5)
         assert world.running_max == 2
+
+    run_in_virtual_time(main)
+
+
+@pytest.mark.parametrize("latency_s", [0.3, 0.6, 0.9])
+def test_somewhat_slow_prometheus_causes_no_rejection(latency_s: float) -> None:
+    async def main() -> None:
+        async with open_world(any=latency_s) as world, running(*(world.poll(f"any{number}") for number in range(30))):
+            await asyncio.sleep(60)
+        assert {read.error for read in world.list_reads("any")} == {""}
+        assert max(read.duration_s for read in world.list_reads("any")) < PERIOD_S
+
+    run_in_virtual_time(main)
+
+
+@pytest.mark.parametrize(("count", "latency_s"), [(2, 5), (8, 5), (1, HANGING_S), (3, HANGING_S)])
+def test_fast_queries_are_not_rejected_when_others_turn_slow(count: int, latency_s: float) -> None:
+    async def main() -> None:
+        async with open_world(fast=0.01, turning=0.01) as world:
+            polls = [world.poll(f"turning{number}") for number in range(count)]
+            polls += [world.poll(f"fast{number}", phase_s=0.5) for number in range(5)]
+            async with running(*polls, world.poll("fast9", "bank", phase_s=3)):
+                await asyncio.sleep(10)
+                world.latencies_s["turning"] = latency_s
+                await asyncio.sleep(120)
+        assert {read.error for read in world.list_reads("fast")} == {""}
+
+    run_in_virtual_time(main)
+
+
+@pytest.mark.parametrize(("count", "latency_s", "fits"), [(30, 2, True), (50, 4, False)])
+def test_slow_queries_of_a_rule_use_the_budget(count: int, latency_s: float, *, fits: bool) -> None:
+    async def send(server: PrometheusServer, name: str) -> bool:
+        REQUESTER.set(Requester("shop", name))
+        try:
+            await server.query(ScopedQuery(name, Scope("shop", rule_line=1)))
+        except PrometheusError:
+            return False
+        return True
+
+    async def main() -> None:
+        world = World({"slow": latency_s, "fast": 0.01})
+        async with serving(world.handle) as prometheus:
+            server = PrometheusServer(ServerSettings(prometheus.url))
+            start_s = now_s()
+            for period in range(1, 11):
+                results = await asyncio.gather(*(send(server, f"slow{number}") for number in range(count)))
+                assert await send(server, f"fast{period}")
+                await asyncio.sleep(start_s + period * PERIOD_S - now_s())
+            await server.close()
+        assert all(results) == fits
+        assert (world.sent["slow"] - count) * latency_s <= 5 * 10 * PERIOD_S + 100
 
     run_in_virtual_time(main)
 
@@ -121,7 +176,7 @@ def test_served_read_overtakes_the_syncs_of_a_shadow() -> None:
     run_in_virtual_time(main)
 
 
-@pytest.mark.parametrize("latency_s", [0.9, 4, HANGING_S])
+@pytest.mark.parametrize("latency_s", [1.1, 4, HANGING_S])
 def test_slow_queries_are_limited_and_delay_no_fast_query(latency_s: float) -> None:
     async def main() -> None:
         async with open_world(fast=0.01, slow=latency_s) as world:
@@ -140,17 +195,17 @@ def test_slow_queries_are_limited_and_delay_no_fast_query(latency_s: float) -> N
 @pytest.mark.parametrize("spacing_s", [0, 0.1, 0.7])
 def test_slow_queries_take_turns(spacing_s: float) -> None:
     async def main() -> None:
-        async with open_world(slow=1) as world:
+        async with open_world(slow=1.05) as world:
             polls = [world.poll(f"slow{number}", phase_s=number * spacing_s) for number in range(20)]
             async with running(*polls):
                 await asyncio.sleep(300)
         for reads in world.reads.values():
-            assert any(not read.error for read in reads[-5:])
+            assert any(not read.error for read in reads[-6:])  # Two rounds, of three periods each.
 
     run_in_virtual_time(main)
 
 
-@pytest.mark.parametrize("latency_s", [1, HANGING_S], ids=["proxy timeout", "own timeout"])
+@pytest.mark.parametrize("latency_s", [2, HANGING_S], ids=["proxy timeout", "own timeout"])
 def test_abandoned_query_keeps_its_permit_for_a_while(latency_s: float) -> None:
     async def main() -> None:
         async with open_world(slow=latency_s, fast=0.01) as world:
@@ -166,7 +221,7 @@ def test_abandoned_query_keeps_its_permit_for_a_while(latency_s: float) -> None:
 
 
 @pytest.mark.parametrize("count", [1, 3, 50])
-@pytest.mark.parametrize("latency_s", [1, 4, 9, 12])
+@pytest.mark.parametrize("latency_s", [1.1, 4, 9, 12])
 @pytest.mark.parametrize("outage_s", [40, 295])
 def test_namespace_recovers_after_prometheus_was_slow(count: int, latency_s: float, outage_s: float) -> None:
     async def main() -> None:

@@ -465,7 +465,7 @@ async def test_spent_budget_ends_waiting_requests_whose_query_still_counts(env: 
 async def test_flood_of_hanging_requests_does_not_block_other_namespaces(
     env: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("controller.server.metrics_api.waiting.INTERVAL_S", 3600)  # Keep the budget out of it.
+    monkeypatch.setattr("controller.server.metrics_api.waiting.FREE_S", 3600)  # Keep the budget out of it.
     released = asyncio.Event()
 
     async def hang(_: Received, writer: asyncio.StreamWriter) -> None:

@@ -34,8 +34,8 @@ class Server:
             return await asyncio.sleep(latency_s, b"")
 
 
-@pytest.mark.parametrize("latency_s", [0.3, 0.9, 4, 3600])
-async def test_slow_namespace_delays_another_hpa_by_at_most_five_seconds(latency_s: float) -> None:
+@pytest.mark.parametrize(("latency_s", "delay_max_s"), [(0.3, 8), (0.9, 5), (4, 5), (3600, 5)])
+async def test_slow_namespace_delays_another_hpa_only_briefly(latency_s: float, delay_max_s: float) -> None:
     server = Server()
     workers = asyncio.Semaphore(5)
 
@@ -52,7 +52,24 @@ async def test_slow_namespace_delays_another_hpa_by_at_most_five_seconds(latency
             await asyncio.sleep(1)
             due_s = now_s()
             async with workers:
-                assert now_s() - due_s <= 5
+                assert now_s() - due_s <= delay_max_s
+
+
+@pytest.mark.parametrize(("hpa_count", "latency_s"), [(50, 0.15), (30, 0.2), (15, 0.3), (7, 0.6)])
+async def test_healthy_namespace_is_not_rejected_while_the_source_is_somewhat_slow(
+    hpa_count: int, latency_s: float
+) -> None:
+    server = Server()
+    workers = asyncio.Semaphore(5)
+
+    async def sync(hpa: int) -> None:
+        for _ in range(4):
+            async with workers:
+                await server.get(f"{hpa}/load", latency_s)
+                await server.get(f"{hpa}/hold", latency_s)
+            await asyncio.sleep(15)
+
+    await asyncio.gather(*map(sync, range(hpa_count)))
 
 
 async def test_fast_queries_wait_their_turn_however_long() -> None:
@@ -69,5 +86,5 @@ async def test_spent_budget_rejects_at_once_but_not_fast_queries_and_refills() -
     with pytest.raises(MetricsApiError, match="budget"):
         await server.get("slow", 0)
     await server.get("fast", 0.01)
-    await asyncio.sleep(6)
+    await asyncio.sleep(11)
     await server.get("slow", 4)
