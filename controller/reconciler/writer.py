@@ -50,8 +50,8 @@ class Writer:
         statuses: StatusWriter,
         event_recorder: EventSink,
         gate: WriteGate,
-        throttle: StatusThrottle | None = None,
-        has_backlog: Callable[[], bool] = lambda: False,
+        throttle: StatusThrottle | None,
+        has_backlog: Callable[[], bool],
     ) -> None:
         """Create the writer. `has_backlog` returns whether HPAs are waiting for a worker."""
         self._priority = WritePriority(has_backlog)

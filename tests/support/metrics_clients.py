@@ -14,7 +14,7 @@ from controller.api.spec import MetricIdentifier, Reference
 from controller.kube.discovery import Discovery
 from controller.kube.rest.client import RestClient
 from controller.metrics.client import ExternalQuery, ObjectQuery, PodsQuery
-from controller.metrics.options import ServerSettings, SourceSettings
+from controller.metrics.options import DEFAULT_POLICY, ServerSettings, SourceSettings
 from controller.metrics.prometheus.annotated import AnnotationMetricsClient
 from controller.metrics.prometheus.client import PrometheusMetricsClient
 from controller.metrics.prometheus.runner import QueryRunner
@@ -101,7 +101,7 @@ async def open_annotation_client(
     """Open a client for PromQL annotations."""
     settings = SourceSettings(query_annotations=True, sample_times=sample_times)
     runner = build_runner(ServerSettings(fake.url, timeout_s=60.0), settings)
-    source = AnnotationMetricsClient(runner, web_pods)
+    source = AnnotationMetricsClient(runner, web_pods, DEFAULT_POLICY)
     try:
         yield source
     finally:

@@ -52,7 +52,8 @@ def correct_evaluation(
             is_proven = True
         else:
             # Spikes are tracked for a failed metric too. CPU fails while all pods are starting.
-            pods = startup.sample_pods(metric, readings[index : index + 1], context.pods, context.settings, warm_up_ns)
+            reading = readings[index] if index < len(readings) else None
+            pods = startup.sample_pods(metric, reading, context.pods, context.settings, warm_up_ns)
             resource = metric.name if isinstance(metric, ResourceMetric | ContainerResourceMetric) else ""
             counted = details.usage.counted if details else 0
             corrected, state = _correct_per_pod(pods, resource, counted, states.get(index, RolloutState()), context)

@@ -88,14 +88,14 @@ def get_proven_load(entry: SampledPod, spikes: Mapping[str, float]) -> float:
 
 
 def sample_pods(
-    metric: MetricSpec, readings: tuple[Reading, ...], selected: tuple[Pod, ...], settings: Settings, warm_up_ns: int
+    metric: MetricSpec, reading: Reading | None, selected: tuple[Pod, ...], settings: Settings, warm_up_ns: int
 ) -> list[SampledPod]:
     """Return the unfinished pods that have a sample and a positive target."""
-    match metric, readings:
-        case PodsMetric(), [PodsReading(samples=samples)]:
+    match metric, reading:
+        case PodsMetric(), PodsReading(samples=samples):
             resource = ""
             container = ""
-        case ResourceMetric() | ContainerResourceMetric(), [ResourceReading(items=items)]:
+        case ResourceMetric() | ContainerResourceMetric(), ResourceReading(items=items):
             resource = metric.name
             container = metric.container if isinstance(metric, ContainerResourceMetric) else ""
             samples = get_pod_metrics(items, resource, container)

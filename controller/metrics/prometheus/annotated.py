@@ -11,7 +11,7 @@ from controller.api import selectors
 from controller.api.annotations import ANNOTATION
 from controller.api.observed import ReadFailure, Reading
 from controller.metrics.client import NamedQuery
-from controller.metrics.options import DEFAULT_POLICY, QueryPolicy
+from controller.metrics.options import QueryPolicy
 from controller.metrics.prometheus.evaluation import PodLister, evaluate
 from controller.metrics.prometheus.promql.literals import TOKENS_MAX, PromqlError
 from controller.metrics.prometheus.promql.queries import Query, is_parsed, restrict_to_namespace
@@ -37,7 +37,7 @@ _NAMESPACES_MAX: Final = 2_000
 class AnnotationMetricsClient:
     """Reads metrics whose HPA supplies the PromQL."""
 
-    def __init__(self, runner: QueryRunner, pods: PodLister, policy: QueryPolicy = DEFAULT_POLICY) -> None:
+    def __init__(self, runner: QueryRunner, pods: PodLister, policy: QueryPolicy) -> None:
         self._runner = runner
         self._pods = pods
         self._policy = policy
