@@ -12,7 +12,7 @@ import tenacity
 from cachetools import TTLCache
 
 from controller.api.codec.objects import decode_server_version
-from controller.kube.bulkhead import build_api_bulkhead
+from controller.kube.concurrency import build_api_limiter
 from controller.kube.errors import (
     ApiError,
     AuthError,
@@ -153,7 +153,7 @@ class Discovery:
         self._time_s = time_s
         self._groups: TTLCache[str, _CachedGroup] = TTLCache(_GROUPS_MAX, VALID_S, time_s)
         self._served_groups: set[str] = set()
-        self._bulkhead = build_api_bulkhead(CONCURRENT_MAX[RequestClass.DISCOVERY])
+        self._limiter = build_api_limiter(CONCURRENT_MAX[RequestClass.DISCOVERY])
 
     async def resources(self, group: str, kind: str) -> list[ApiResource]:
         """Return the resources of a kind, preferred version first. An unknown kind refreshes the cache.
@@ -193,7 +193,7 @@ class Discovery:
     async def versions(self, group: str) -> list[str]:
         """Fetch a named group's versions, preferred first. Raises ApiError, or NotFound for an unknown group."""
         path = path_of("apis", group)
-        async with self._bulkhead.permit(path):
+        async with self._limiter.permit(path):
             body = await self._client.get(path, RequestClass.DISCOVERY)
         return decode_response(body, ApiGroup, f"the discovery document {path}").preferred_first
 
@@ -215,7 +215,7 @@ class Discovery:
         by_plural: dict[str, tuple[str, ApiResource]] = {}
         for version in versions:
             try:
-                async with self._bulkhead.permit((group, version)):
+                async with self._limiter.permit((group, version)):
                     entries = await get_resources(self._client, group_version_path(group, version))
             except ApiError as error:
                 version_error = version_error or error

@@ -105,7 +105,7 @@ class NotLeading(NotSent):
 
 
 class WriteBlocked(NotSent):
-    """The `WriteGate` does not allow writes for this HPA."""
+    """The `Preconditions` do not allow writes for this HPA."""
 
 
 class ConfigurationError(Exception):

@@ -30,7 +30,7 @@ CONCURRENT_MAX: Final = {
     RequestClass.DISCOVERY: 8,
     RequestClass.REVIEW: 2,
 }
-"""The callers of the other classes have a `Bulkhead`."""
+"""The callers of the other classes have a `ConcurrencyLimiter`."""
 
 SYNC_READS: Final = {
     RequestClass.SCALE,

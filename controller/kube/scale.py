@@ -9,7 +9,7 @@ from controller.api.codec.errors import DecodeError
 from controller.api.codec.scales import decode_scale, serialize_scale
 from controller.api.observed import Scale, ScaleFailure
 from controller.api.spec import Reference
-from controller.kube.bulkhead import build_api_bulkhead
+from controller.kube.concurrency import build_api_limiter
 from controller.kube.discovery import ApiResource, Discovery
 from controller.kube.errors import ApiError, NotFound
 from controller.kube.flowcontrol import RequestClass
@@ -33,8 +33,8 @@ class ScaleClient:
     def __init__(self, client: RestClient, discovery: Discovery, write_permits: int = 64) -> None:
         self._client = client
         self._discovery = discovery
-        self._reads = {name: build_api_bulkhead(permits) for name, permits in READ_PERMITS.items()}
-        self._writes = build_api_bulkhead(write_permits)
+        self._reads = {name: build_api_limiter(permits) for name, permits in READ_PERMITS.items()}
+        self._writes = build_api_limiter(write_permits)
 
     async def get(self, namespace: str, target: Reference) -> Scale | ScaleFailure:
         """Return the target's scale or the failure to read it, like upstream's `scaleForResourceMappings`."""

@@ -8,7 +8,7 @@ from controller.api.codec.autoscalers import serialize_status
 from controller.api.codec.objects import Versioned
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.status import Status
-from controller.kube.bulkhead import build_api_bulkhead
+from controller.kube.concurrency import build_api_limiter
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
@@ -19,7 +19,7 @@ class KubeStatusWriter:
 
     def __init__(self, client: RestClient, permits: int = 64) -> None:
         self._client = client
-        self._bulkhead = build_api_bulkhead(permits)
+        self._limiter = build_api_limiter(permits)
 
     async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> str:
         """Replace the HPA's status and return its new resourceVersion.
@@ -37,7 +37,7 @@ class KubeStatusWriter:
                 "status": serialize_status(status),
             }
         )
-        async with self._bulkhead.permit(autoscaler.key):
+        async with self._limiter.permit(autoscaler.key):
             response = await self._client.call(
                 lambda api: api.autoscaling_v2.replace_namespaced_horizontal_pod_autoscaler_status(
                     autoscaler.name, autoscaler.namespace, body

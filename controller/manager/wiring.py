@@ -37,10 +37,10 @@ from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.handlers import EnqueueHandler
 from controller.reconciler.history import HistoryCache
 from controller.reconciler.modes import MODES_ANNOTATION, FreezeEventEmitter, Modes, ModeStore, decode_modes
+from controller.reconciler.preconditions import Preconditions
 from controller.reconciler.reporter import Reporter
 from controller.reconciler.status_throttle import StatusThrottle, estimate_deferral_s
 from controller.reconciler.sync import SyncPeriods
-from controller.reconciler.write_gate import WriteGate
 from controller.reconciler.writer import Writer
 from controller.server.alert_metrics import AlertMetrics
 from controller.server.metrics_api.annotations import AnnotationIndex
@@ -224,15 +224,15 @@ def _build_control_loop(
     histories = HistoryCache(foreign_writers)
     ownership = OwnershipReader(ReplicaSetOwners(informers), autoscalers)
     reader = MetricsReader(informers.pods, metrics, selector_index, query_annotations=annotated, ownership=ownership)
-    gate = WriteGate(autoscalers, informers.is_fresh, api.leadership, foreign_writers)
+    preconditions = Preconditions(autoscalers, informers.is_fresh, api.leadership, foreign_writers)
     steps = SyncSteps(
-        gate=gate,
+        preconditions=preconditions,
         fetcher=Fetcher(autoscalers, scales, histories, reader, clock, options.sync_period_s),
         writer=Writer(
             scales,
             KubeStatusWriter(api.client, options.workers),
             api.event_recorder,
-            gate,
+            preconditions,
             throttle,
             queue.has_ready_keys,
         ),

@@ -11,7 +11,7 @@ from controller.api.codec.samples import decode_pod_usages
 from controller.api.observed import Pod, PodsReading, ReadFailure, ResourceReading, Sample
 from controller.api.quantity import saturate
 from controller.api.selectors import Selector
-from controller.kube.bulkhead import Bulkhead
+from controller.kube.concurrency import ConcurrencyLimiter
 from controller.kube.errors import ApiError
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
@@ -51,7 +51,7 @@ class HeapsterMetricsClient:
         self._client = client
         self._list_pods = list_pods
         self._clock = clock
-        self._bulkhead = Bulkhead(PERMITS, enforce_timeout=False)
+        self._limiter = ConcurrencyLimiter(PERMITS, enforce_timeout=False)
 
     async def read(self, query: MetricQuery) -> MetricResult:
         """Read a resource or Pods metric. Other types fall back to the next source."""
@@ -70,7 +70,7 @@ class HeapsterMetricsClient:
     async def _read_usage(self, query: ResourceQuery) -> MetricResult:
         path = f"{_PROXY}/apis/metrics/v1alpha1{path_of('namespaces', query.namespace, 'pods')}"
         params = {"labelSelector": query.selector.text}
-        async with self._bulkhead.permit(query):
+        async with self._limiter.permit(query):
             reading = _decode_usage(await self._client.get(path, RequestClass.RESOURCE_METRICS, query=params))
         return reading if reading.items else ReadFailure("no metrics returned from Heapster")
 
@@ -85,7 +85,7 @@ class HeapsterMetricsClient:
         # The proxy decodes %2F, so check each segment of the name. Otherwise `../` could reach another namespace.
         path = f"{_PROXY}/api/v1/model{pods}/metrics/custom{path_of(*query.metric.name.split('/'))}"
         params = {"start": format_rfc3339(self._clock.now().wall_ns - _LOOKBACK_NS)}
-        async with self._bulkhead.permit(query):
+        async with self._limiter.permit(query):
             body = await self._client.get(path, RequestClass.CUSTOM_METRICS, query=params)
         return _decode_series(body, names, 1000 if query.is_legacy else 1)
 

@@ -10,7 +10,7 @@ import aiohttp
 
 from controller.api.codec.errors import DecodeError
 from controller.api.observed import ReadFailure
-from controller.kube.bulkhead import Bulkhead
+from controller.kube.concurrency import ConcurrencyLimiter
 from controller.kube.errors import ApiError, ClientError, NotFound, ResponseTooLarge
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.bodies import BodyReader
@@ -41,13 +41,13 @@ class AdapterReader:
     def __init__(self, client: RestClient, request_class: RequestClass) -> None:
         self._client = client
         self._request_class = request_class
-        self._bulkhead = Bulkhead(ADAPTER_PERMITS, enforce_timeout=False)
+        self._limiter = ConcurrencyLimiter(ADAPTER_PERMITS, enforce_timeout=False)
         self._reader = build_paced_reader()
 
     async def get(self, query: MetricQuery, path: str, params: Mapping[str, str]) -> bytes:
         """GET a path, omitting empty parameters. Raise ApiError on failure or above `ADAPTER_BYTES_MAX`."""
         params = {name: value for name, value in params.items() if value}
-        async with self._bulkhead.permit(query):
+        async with self._limiter.permit(query):
             try:
                 return await self._client.get(
                     path, self._request_class, query=params, bytes_max=ADAPTER_BYTES_MAX, reader=self._reader
@@ -92,7 +92,7 @@ def build_sessions(
 
 
 def _build_session(context: Tls) -> aiohttp.ClientSession:
-    """Build a session without connection limits or timeouts, which the caller's bulkhead applies."""
+    """Build a session without connection limits or timeouts, which the caller's limiter applies."""
     return aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(limit=0, ssl=context),
         trust_env=False,

@@ -12,7 +12,7 @@ import msgspec
 import structlog
 
 from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, ResourceReading
-from controller.kube.bulkhead import Bulkhead, BulkheadError
+from controller.kube.concurrency import ConcurrencyLimiter, LimiterError
 from controller.kube.errors import ConfigurationError
 from controller.metrics.client import (
     ExternalQuery,
@@ -89,7 +89,7 @@ class ThreadedPlugin:
         """
         self._name = name
         self._timeout_s = timeout_s
-        self._bulkhead = Bulkhead(PERMITS, timeout_s)
+        self._limiter = ConcurrencyLimiter(PERMITS, timeout_s)
         self._pending: set[concurrent.futures.Future[Any]] = set()
         self._is_stopped = False
         self._loop = asyncio.new_event_loop()
@@ -111,12 +111,12 @@ class ThreadedPlugin:
     async def read(self, query: MetricQuery) -> MetricResult:
         """Call the plug-in's `read` and validate the result."""
         try:
-            async with self._bulkhead.permit(query) as outcome:
+            async with self._limiter.permit(query) as outcome:
                 if len(self._pending) >= PENDING_MAX:
                     return ReadFailure(f"plug-in {self._name} is blocked: {PENDING_MAX} calls are unfinished")
                 result = await self._call(lambda: self._client.read(query))
                 outcome.has_failed = isinstance(result, ReadFailure)
-        except (BulkheadError, RuntimeError) as error:
+        except (LimiterError, RuntimeError) as error:
             return ReadFailure(f"plug-in {self._name} failed: {error}")
         return self._validate(query, result)
 

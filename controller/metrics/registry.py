@@ -72,7 +72,7 @@ def build_metrics_router(
     if settings.prometheus is None:
         return MetricsRouter(_build_chains(settings, deps, None), logger=logger, ages=ages)
 
-    # All Prometheus clients share one connection pool, bulkhead and cache.
+    # All Prometheus clients share one connection pool, limiter and cache.
     runner = QueryRunner(PrometheusServer(settings.prometheus), time_s, deps.period_s, settings)
     policy = settings.query_policy
     if queries is None:

@@ -15,7 +15,7 @@ import structlog
 from controller.api.codec.errors import DecodeError
 from controller.api.observed import ReadFailure, ResourceReading
 from controller.api.selectors import Selector
-from controller.kube.bulkhead import Bulkhead
+from controller.kube.concurrency import ConcurrencyLimiter
 from controller.kube.errors import ApiError, AuthError
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.request import path_of
@@ -200,7 +200,7 @@ class ResourceMetricsClient:
         Without `pod_counter` it always lists whole namespaces. Without `whole_cluster` it never lists cluster-wide.
         """
         self._client = client
-        self._bulkhead = Bulkhead(PERMITS, enforce_timeout=False)
+        self._limiter = ConcurrencyLimiter(PERMITS, enforce_timeout=False)
         self._time_s = time_s
         self._period_s = period_s
         self._ttl_s = ttl_s = cache_ttl_s(period_s)
@@ -275,7 +275,7 @@ class ResourceMetricsClient:
     async def _list_namespace(self, namespace: str) -> UsageIndex:
         previous = self._namespace_lists.peek(namespace)
         usages = UsageIndex() if previous is None else previous.create_successor()
-        async with self._bulkhead.permit(namespace):
+        async with self._limiter.permit(namespace):
             await list_namespace_usage(self._client, _build_path(namespace), usages)
         return usages
 
@@ -288,7 +288,7 @@ class ResourceMetricsClient:
     async def _list_selected(self, key: tuple[str, str]) -> UsageIndex:
         namespace, selector = key
         usages = UsageIndex()
-        async with self._bulkhead.permit(key):
+        async with self._limiter.permit(key):
             await list_namespace_usage(self._client, _build_path(namespace), usages, {"labelSelector": selector})
         return usages
 

@@ -21,10 +21,10 @@ from controller.informer.store import Store
 from controller.kube.errors import NotLeading
 from controller.reconciler.fetch import Fetcher, is_caller_cancelled
 from controller.reconciler.history import HistoryCache
+from controller.reconciler.preconditions import AutoscalerDeleted, Preconditions, SpecChanged, StaleCache
 from controller.reconciler.reporter import Reporter
 from controller.reconciler.sync import Sync
 from controller.reconciler.worker_shares import WorkerShares
-from controller.reconciler.write_gate import AutoscalerDeleted, SpecChanged, StaleCache, WriteGate
 from controller.reconciler.writer import TargetChanged, Writer
 from controller.util.clock import Clock
 from controller.util.fairness import RELEASE_WORKER, REQUESTER, Requester
@@ -62,7 +62,7 @@ Result = Synced | RequeueAfter | Parked | Deleted
 class SyncSteps:
     """The components that a sync uses, in the order in which it first needs them."""
 
-    gate: WriteGate
+    preconditions: Preconditions
     fetcher: Fetcher
     writer: Writer
     histories: HistoryCache
@@ -166,7 +166,7 @@ class HorizontalController:
 
         # Get the scale and fetch the metrics.
         inputs = await steps.fetcher.fetch(sync)
-        steps.gate.check(sync)
+        steps.preconditions.check(sync)
         if inputs is None:
             return Parked()
 
@@ -188,7 +188,7 @@ class HorizontalController:
             write=write,
             result=result,
             concluded=concluded_at,
-            blocked=steps.gate.block_reason(sync),
+            blocked=steps.preconditions.block_reason(sync),
             settings=sync.autoscaler.settings,
         )
         steps.reporter.report_decision(sync, inputs, record)
@@ -222,7 +222,7 @@ class HorizontalController:
         self._syncs[key] = Sync(
             hpa=hpa,
             autoscaler=Autoscaler(hpa.namespace, hpa.name, hpa.spec, self._get_settings(), hpa.generation),
-            term=self._steps.gate.term,
+            term=self._steps.preconditions.term,
             ready_s=now_s - lag_s,
             started_s=now_s,
             period_s=rate_limiter.get_period_s(key),
@@ -232,13 +232,13 @@ class HorizontalController:
 
     async def _should_reconcile(self, sync: Sync) -> bool:
         steps = self._steps
-        steps.gate.check(sync)
+        steps.preconditions.check(sync)
         if sync.hpa.problem is not None:
             steps.reporter.report_invalid(sync)
             if sync.hpa.exceeds_limit:
                 await steps.writer.report_exceeded_limit(sync, self._clock.now().wall_ns)
             return False
-        if sync.autoscaler.settings.gates.stale_consistency and steps.gate.has_unobserved_write(sync.key):
+        if sync.autoscaler.settings.gates.stale_consistency and steps.preconditions.has_unobserved_write(sync.key):
             steps.reporter.report_stale(sync)
             return False
         return True

@@ -33,7 +33,7 @@ class Reporter:
         self._monitor.observe_sync_lag(lag_s)
 
     def report_postponed(self, reason: Literal["not-leading", "cache-not-alive", "spec-changed"]) -> None:
-        """Count a sync that the write gate stopped."""
+        """Count a sync that a failed precondition stopped."""
         self._monitor.count_postponed_sync(reason)
 
     def report_deleted(self, key: str) -> None:

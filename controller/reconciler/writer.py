@@ -19,9 +19,9 @@ from controller.api.objects import EventSink, HorizontalPodAutoscaler, ScaleInte
 from controller.api.observed import Scale, ScaleFailure
 from controller.api.status import Status
 from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading, WriteBlocked
+from controller.reconciler.preconditions import AutoscalerDeleted, Preconditions
 from controller.reconciler.status_throttle import StatusThrottle
 from controller.reconciler.sync import Sync
-from controller.reconciler.write_gate import AutoscalerDeleted, WriteGate
 from controller.reconciler.write_priority import WritePriority
 from controller.util.timestamps import Now
 
@@ -42,14 +42,14 @@ class TargetChanged(Exception):
 
 
 class Writer:
-    """Sends the writes of a sync. The API client checks the gate just before it sends each request."""
+    """Sends the writes of a sync. The API client checks the preconditions just before it sends each request."""
 
     def __init__(
         self,
         scales: ScaleInterface,
         statuses: StatusWriter,
         event_recorder: EventSink,
-        gate: WriteGate,
+        preconditions: Preconditions,
         throttle: StatusThrottle | None,
         has_backlog: Callable[[], bool],
     ) -> None:
@@ -58,7 +58,7 @@ class Writer:
         self._scales = scales
         self._statuses = statuses
         self._event_recorder = event_recorder
-        self._gate = gate
+        self._preconditions = preconditions
         self._throttle = throttle
 
     async def rescale(self, sync: Sync, reading: ScaleReading, decision: Decision, now: Now) -> Write | None:
@@ -71,9 +71,9 @@ class Writer:
 
         Raises:
             TargetChanged: The caller must decide again.
-            NotSent: The sync failed `WriteGate.check`.
+            NotSent: The sync failed `Preconditions.check`.
         """
-        if not decision.rescales or decision.desired is None or self._gate.block_reason(sync) is not None:
+        if not decision.rescales or decision.desired is None or self._preconditions.block_reason(sync) is not None:
             return None
         if sync.write_count >= SCALE_WRITES_MAX:
             return WriteFailed(f"the target changed before each of {sync.write_count} attempts to scale it")
@@ -134,7 +134,7 @@ class Writer:
         old = sync.hpa.status
         update = conditions.limit_exceeded(sync.hpa.problem or "")
         status = replace(old, metrics=(), conditions=conditions.set_conditions(old.conditions, [update], wall_ns))
-        if status != old and self._gate.block_reason(sync) is None:
+        if status != old and self._preconditions.block_reason(sync) is None:
             self._emit(sync, Event("Warning", update.reason, update.message))
             await self._write_status(sync, status)
 
@@ -143,18 +143,18 @@ class Writer:
 
         Any later sync then adopts the target, even if this process never stores the ScaledToZero condition.
         """
-        if zero.is_idle(sync.autoscaler, sync.hpa.status) and not self._gate.has_unobserved_write(sync.key):
+        if zero.is_idle(sync.autoscaler, sync.hpa.status) and not self._preconditions.has_unobserved_write(sync.key):
             return None
 
         announced = conclude(sync.autoscaler, sync.hpa.status, decision, None, now).status
         error = await self._write_status(sync, announced)
-        await self._gate.wait_for_status_write(sync)
+        await self._preconditions.wait_for_status_write(sync)
         return error
 
     async def _write_scale(self, sync: Sync, reading: ScaleReading, replicas: int) -> None:
         assert isinstance(reading.scale, Scale)  # noqa: S101 - the algorithm never rescales an unreadable target
         sync.write_count += 1
-        before_send = partial(self._gate.before_scale_write, sync)
+        before_send = partial(self._preconditions.before_scale_write, sync)
         try:
             await self._scales.write(sync.hpa.namespace, sync.hpa.spec.target, reading.scale, replicas, before_send)
         except NotFound:
@@ -178,16 +178,16 @@ class Writer:
 
     async def _write_status(self, sync: Sync, status: Status) -> str | None:
         hpa = _add_legacy_status(sync.hpa, status) if sync.autoscaler.is_legacy else sync.hpa
-        # Gate errors do not propagate from here, because a rescale before this write must still be reported.
+        # Failed preconditions do not propagate, because a rescale before this write must still be reported.
         try:
-            version = await self._statuses.write(hpa, status, partial(self._gate.before_status_write, sync))
+            version = await self._statuses.write(hpa, status, partial(self._preconditions.before_status_write, sync))
         except (WriteBlocked, AutoscalerDeleted):
             return None
         except (ApiError, NotLeading) as error:
             if isinstance(error, ApiError):
                 self._emit(sync, Event("Warning", "FailedUpdateStatus", str(error)))
             return f"failed to update status for {sync.hpa.name}: {error}"
-        self._gate.after_status_write(sync, version)
+        self._preconditions.after_status_write(sync, version)
         return None
 
     def _emit(self, sync: Sync, *batch: Event) -> None:

@@ -13,7 +13,7 @@ import aiohttp
 from multidict import CIMultiDict
 from yarl import URL
 
-from controller.kube.bulkhead import Bulkhead, BulkheadError, RequestOutcome
+from controller.kube.concurrency import ConcurrencyLimiter, LimiterError, RequestOutcome
 from controller.kube.rest.bodies import BodyReader
 from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, clear_tracebacks, to_transport_error
 from controller.kube.rest.sessions import CertificatesError
@@ -66,9 +66,9 @@ class PrometheusServer:
         self._settings = settings
         self._base = URL(settings.url.rstrip("/"))
         self.name = f"Prometheus at {settings.shown_url or self._base}"
-        self._queries = Bulkhead(settings.concurrent_max, settings.timeout_s)
+        self._queries = ConcurrencyLimiter(settings.concurrent_max, settings.timeout_s)
         # Listing series is slower than a query on a large server, and normally runs in the background.
-        self._listings = Bulkhead(max(1, settings.concurrent_max // 2), 3 * settings.timeout_s)
+        self._listings = ConcurrencyLimiter(max(1, settings.concurrent_max // 2), 3 * settings.timeout_s)
         self._reader = build_paced_reader()
         self._slow_reader = BodyReader(Pacer(ANNOTATION_BYTES_PER_S, _UNPACED_BYTES_MAX))
         self._sessions = build_sessions(
@@ -191,7 +191,7 @@ class PrometheusServer:
                     return response.status, await self._read_body(response, bytes_max, paced=paced, may_cut=may_cut)
         except SecretError as error:
             raise PrometheusError(str(error)) from error
-        except BulkheadError as error:
+        except LimiterError as error:
             raise PrometheusError(f"{self.name}: {error}", "timeout") from error
         except CertificatesError as error:
             raise PrometheusError(f"{self.name}: {error}", "tls") from error

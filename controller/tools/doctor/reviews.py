@@ -13,7 +13,7 @@ from yarl import URL
 
 from controller.api.annotations import get_queries
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.kube.bulkhead import NAMESPACE_PERMITS
+from controller.kube.concurrency import NAMESPACE_PERMITS
 from controller.kube.errors import ApiError
 from controller.metrics.options import ServerSettings
 from controller.metrics.prometheus.responses import PrometheusError

@@ -25,10 +25,10 @@ from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.handlers import EnqueueHandler
 from controller.reconciler.history import HistoryCache
 from controller.reconciler.modes import Modes, ModeStore
+from controller.reconciler.preconditions import Preconditions
 from controller.reconciler.reporter import Reporter
 from controller.reconciler.status_throttle import StatusThrottle
 from controller.reconciler.sync import SyncPeriods
-from controller.reconciler.write_gate import WriteGate
 from controller.reconciler.writer import Writer
 from controller.tools.explain.report import describe_sync
 from controller.tools.introspection.observers.shadow import ShadowComparator
@@ -110,11 +110,13 @@ class ControllerFixture:
         return self._controller
 
     def _build_steps(self, observers: tuple[SyncObserver, ...]) -> SyncSteps:
-        gate = WriteGate(self.autoscalers, lambda _: self.is_fresh, self.election, self.foreign_writers)
+        preconditions = Preconditions(self.autoscalers, lambda _: self.is_fresh, self.election, self.foreign_writers)
         reader = MetricsReader(self.pods, self.metrics, self.selector_index, query_annotations=True)
         fetcher = Fetcher(self.autoscalers, self.scales, self.histories, reader, LoopClock(), PERIOD_S)
-        writer = Writer(self.scales, self.statuses, self.recorder, gate, self._throttle, self._has_backlog)
-        return SyncSteps(gate, fetcher, writer, self.histories, Reporter(self.monitor, observers, describe_sync))
+        writer = Writer(self.scales, self.statuses, self.recorder, preconditions, self._throttle, self._has_backlog)
+        return SyncSteps(
+            preconditions, fetcher, writer, self.histories, Reporter(self.monitor, observers, describe_sync)
+        )
 
     def _build_controller(self) -> HorizontalController:
         periods = SyncPeriods(self.autoscalers, PERIOD_S, min_s=3.0)

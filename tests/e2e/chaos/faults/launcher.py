@@ -21,7 +21,7 @@ from controller.kube.leaderelection.elector import LeaderElector
 from controller.kube.retry import ExponentialBackoff
 from controller.reconciler.controller import HorizontalController, Result
 from controller.reconciler.handlers import EnqueueHandler
-from controller.reconciler.write_gate import WriteGate
+from controller.reconciler.preconditions import Preconditions
 from controller.util.clock import SystemClock
 from controller.util.timestamps import NANOSECONDS, Now
 from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
@@ -69,7 +69,7 @@ def _decide_on_dead_caches() -> None:
     """Treat informers as fresh even while their watches are down."""
     Informer.is_fresh = property(lambda self: self.has_synced)  # type: ignore[assignment,method-assign]
     # StaleControllerConsistencyHPA is a second line of defense that would hide the bug.
-    WriteGate.has_unobserved_write = lambda *_, **__: False  # type: ignore[method-assign]
+    Preconditions.has_unobserved_write = lambda *_, **__: False  # type: ignore[method-assign]
 
 
 def _shrink_on_failure() -> None:

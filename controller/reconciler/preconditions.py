@@ -28,7 +28,7 @@ class AutoscalerDeleted(NotSent):
     """The HPA was deleted, and possibly recreated, during the sync."""
 
 
-class WriteGate:
+class Preconditions:
     """Stops a sync whose assumptions no longer hold: leadership, fresh caches, the same HPA, and no other writer."""
 
     def __init__(
@@ -38,7 +38,7 @@ class WriteGate:
         leadership: Leadership,
         foreign_writers: ForeignWriterDetector,
     ) -> None:
-        """Create the gate and subscribe it to `autoscalers`. `is_fresh` reports on the informers of a namespace."""
+        """Subscribe to `autoscalers`. `is_fresh` reports on the informers of a namespace."""
         self._autoscalers = autoscalers
         self._is_fresh = is_fresh
         self._leadership = leadership

@@ -17,9 +17,9 @@ TIMEOUT_S: Final = 30.0
 SLOW_FAILURE_S: Final = 5.0
 """A failure that takes this long usually is a timeout in another layer, such as an adapter or a proxy."""
 
-QUARANTINED_MAX: Final = 20_000
+BACKOFF_ENTRIES_MAX: Final = 20_000
 ROTATION_S: Final = 30.0
-"""The time in which every quarantined query should get one retry."""
+"""The time in which every query in backoff should get one retry."""
 
 RETRY_TIMEOUT_MIN_S: Final = 0.25
 RETRY_WAIT_MAX_S: Final = 60.0
@@ -47,7 +47,7 @@ STALL_MAX_S: Final = 30.0
 """The same time while the source is fast for other queries."""
 
 
-class BulkheadError(TransportError):
+class LimiterError(TransportError):
     """A request timed out, or was not sent because other requests are slow or timing out."""
 
 
@@ -87,13 +87,13 @@ class _Pool(FairSemaphore):
     last_response_s = float("-inf")
 
 
-class Bulkhead:
+class ConcurrencyLimiter:
     """The concurrency limit and request timeout of one metrics source, or of one kind of API request.
 
     Namespaces and HPAs share the permits as `FairSemaphore` describes. If a request times out and no response arrived
     meanwhile, the source is probably down, so the waiting requests fail immediately.
 
-    A query that times out or fails slowly is quarantined until it succeeds or fails quickly. Quarantined queries share
+    A query that times out or fails slowly is in backoff until it succeeds or fails quickly. Queries in backoff share
     half of the permits. The more of them wait, the shorter their timeout is, so that each is retried about once per
     `ROTATION_S`, however many others hang.
 
@@ -108,7 +108,7 @@ class Bulkhead:
         enforce_timeout: bool = True,
         source: str = "this metrics source",
     ) -> None:
-        """Create a bulkhead. Disable `enforce_timeout` for `RestClient`, whose own timeout excludes rate limiting."""
+        """Create a limiter. Disable `enforce_timeout` for `RestClient`, whose own timeout excludes rate limiting."""
         self._enforce_timeout = enforce_timeout
         self._source = source
         self._timeout_s = timeout_s
@@ -119,7 +119,7 @@ class Bulkhead:
         self._full_retry = asyncio.Lock()
         self._last_full_retry = (CONTROLLER, 0.0)  # The HPA that had it, and the loop time of its next turn.
         self._earned_full_retries = 0
-        self._quarantined: LRUCache[int, bool] = LRUCache(QUARANTINED_MAX)
+        self._in_backoff: LRUCache[int, bool] = LRUCache(BACKOFF_ENTRIES_MAX)
         self._namespaces: WeakValueDictionary[str, _NamespacePools] = WeakValueDictionary()
         self._budget = TimeBudget(SLOW_S_PER_S, _get_time_s)
         self._last_fast_s = float("-inf")
@@ -133,19 +133,19 @@ class Bulkhead:
             group: If set, requests of the same group share at most three quarters of the permits.
 
         Raises:
-            BulkheadError: The request timed out or was not sent.
+            LimiterError: The request timed out or was not sent.
         """
         async with AsyncExitStack() as stack:
             digest = hash(key)
             pools = [self._regular]
             short_timeout_s = None
-            if digest in self._quarantined:
+            if digest in self._in_backoff:
                 short_timeout_s = await self._wait_for_retry(stack)
             elif group is not None:
                 pools.insert(0, self._groups.setdefault(group, _Pool(self._group_permits)))
             for pool in pools:
                 if not await pool.acquire():
-                    raise BulkheadError(f"request not sent: other requests to {self._source} are timing out")
+                    raise LimiterError(f"request not sent: other requests to {self._source} are timing out")
                 stack.callback(pool.release)
             start_s = _get_time_s()
             outcome = RequestOutcome()
@@ -154,10 +154,10 @@ class Bulkhead:
                     yield outcome
             except Exception as error:
                 if isinstance(error, TimeoutError) and short_timeout_s:
-                    raise BulkheadError("no response to a retry of this query, which timed out earlier") from None
+                    raise LimiterError("no response to a retry of this query, which timed out earlier") from None
                 self._record(digest, pools, start_s, has_failed=True)
                 if isinstance(error, TimeoutError):
-                    raise BulkheadError(f"no response within {self._timeout_s:g} s") from None
+                    raise LimiterError(f"no response within {self._timeout_s:g} s") from None
                 raise
             self._record(digest, pools, start_s, has_failed=outcome.has_failed)
 
@@ -166,7 +166,7 @@ class Bulkhead:
         """Hold a `permit` and one of the namespace's `NAMESPACE_PERMITS`, and charge a slow query to the namespace.
 
         Raises:
-            BulkheadError: The request timed out or was not sent, for example because the budget is spent.
+            LimiterError: The request timed out or was not sent, for example because the budget is spent.
         """
         pools = self._namespaces.setdefault(namespace, _NamespacePools())
         with ExitStack() as permits:
@@ -198,7 +198,7 @@ class Bulkhead:
         Only a query whose last response was slow needs the budget, because a rule's query is new whenever pods change.
 
         Raises:
-            BulkheadError: The request timed out or was not sent, for example because the budget is spent.
+            LimiterError: The request timed out or was not sent, for example because the budget is spent.
         """
         pools = self._namespaces.setdefault(namespace, _NamespacePools())
         was_slow = self._budget.was_slow(namespace, key)
@@ -213,7 +213,7 @@ class Bulkhead:
                     yield outcome
                 finally:
                     duration_s = (outcome.responded_s or _get_time_s()) - start_s
-                    # The quarantine limits a query that only hangs, and lets it recover sooner after an outage.
+                    # Backoff limits a query that only hangs, and lets it recover sooner after an outage.
                     has_response = outcome.responded_s is not None
                     if duration_s > FAST_S and (has_response or was_slow):
                         self._charge(key, namespace, pools, duration_s / SLOW_TRUSTED_PERMITS)
@@ -230,7 +230,7 @@ class Bulkhead:
             slow_permit.callback(pools.slow.release)
 
         if not await pools.all.acquire():
-            raise BulkheadError("request not sent: the queries before it have all become slow or are timing out")
+            raise LimiterError("request not sent: the queries before it have all become slow or are timing out")
         permits.callback(pools.all.release)
 
         # After a restart all queries are new, and need both permits to keep their period.
@@ -240,7 +240,7 @@ class Bulkhead:
 
     def _reject(self, key: Hashable, namespace: str) -> NoReturn:
         self._budget.keep_turn(namespace, key)
-        raise BulkheadError(
+        raise LimiterError(
             f"request not sent: namespace {namespace} has spent its query budget on queries that timed out or "
             f"took over {FAST_S:g} s; make them cheaper, or check whether the server is overloaded"
         )
@@ -296,7 +296,7 @@ class Bulkhead:
             async with asyncio.timeout(RETRY_WAIT_MAX_S):
                 await stack.enter_async_context(self._retries)
         except TimeoutError:
-            raise BulkheadError("request not sent: this query timed out earlier and is awaiting a retry") from None
+            raise LimiterError("request not sent: this query timed out earlier and is awaiting a retry") from None
         timeout_s = max(RETRY_TIMEOUT_MIN_S, ROTATION_S * min(share, self._retries.estimate_share()))
         if timeout_s >= self._timeout_s:
             return None
@@ -320,15 +320,15 @@ class Bulkhead:
         if not has_failed and now_s - start_s <= FAST_S:
             self._last_fast_s = now_s
         is_timeout = has_failed and now_s - start_s >= self._timeout_s / 2
-        was_quarantined = self._quarantined.pop(digest, False)
+        was_in_backoff = self._in_backoff.pop(digest, False)
         if is_timeout or (has_failed and now_s - start_s >= SLOW_FAILURE_S):
-            self._quarantined[digest] = True
-        elif was_quarantined and now_s - start_s > RETRY_TIMEOUT_MIN_S:
+            self._in_backoff[digest] = True
+        elif was_in_backoff and now_s - start_s > RETRY_TIMEOUT_MIN_S:
             self._earned_full_retries = min(self._earned_full_retries + 2, self._group_permits)
         for pool in pools:
             if not is_timeout:
                 pool.last_response_s = now_s
-            elif pool.last_response_s <= start_s and not was_quarantined:
+            elif pool.last_response_s <= start_s and not was_in_backoff:
                 pool.reject_waiters()
 
 
@@ -336,6 +336,6 @@ def _get_time_s() -> float:
     return asyncio.get_running_loop().time()
 
 
-def build_api_bulkhead(permits: int) -> Bulkhead:
-    """Build the bulkhead for one kind of request to the API server, which can hang in a webhook, for example."""
-    return Bulkhead(permits, enforce_timeout=False, source="the API server")
+def build_api_limiter(permits: int) -> ConcurrencyLimiter:
+    """Build the limiter for one kind of request to the API server, which can hang in a webhook, for example."""
+    return ConcurrencyLimiter(permits, enforce_timeout=False, source="the API server")

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from controller.kube.bulkhead import Bulkhead, BulkheadError
+from controller.kube.concurrency import ConcurrencyLimiter, LimiterError
 from controller.util.fairness import REQUESTER, Requester
 from tests.support.control_loop.tasks import now_s, run_in_loop_time, running
 
@@ -17,10 +17,10 @@ PERIOD_S = 15.0
 
 
 class Source:
-    """A source behind a bulkhead. Queries take `latency_s` unless their key is in `hanging`."""
+    """A source behind a limiter. Queries take `latency_s` unless their key is in `hanging`."""
 
-    def __init__(self, bulkhead: Bulkhead, hanging: int, group: Hashable = None) -> None:
-        self.bulkhead = bulkhead
+    def __init__(self, limiter: ConcurrencyLimiter, hanging: int, group: Hashable = None) -> None:
+        self.limiter = limiter
         self.hanging = set(range(hanging))
         self.group = group
         self.latency_s = 0.01
@@ -31,14 +31,14 @@ class Source:
 
     async def read(self, key: int) -> bool:
         try:
-            async with self.bulkhead.permit(key, self.group):
+            async with self.limiter.permit(key, self.group):
                 self.in_flight += 1
                 self.in_flight_max = max(self.in_flight_max, self.in_flight)
                 try:
                     await asyncio.sleep(3600 if key in self.hanging else self.latency_s)
                 finally:
                     self.in_flight -= 1
-        except BulkheadError:
+        except LimiterError:
             return False
         self.last_success_s[key] = now_s()
         return True
@@ -61,7 +61,7 @@ class Source:
 async def test_healthy_queries_recover(
     *, permits: int, timeout_s: float, group: Hashable, hanging: int, recovery_s: float, spread_s: float
 ) -> None:
-    source = Source(Bulkhead(permits, timeout_s), hanging, group)
+    source = Source(ConcurrencyLimiter(permits, timeout_s), hanging, group)
     healthy = range(hanging, hanging + 10)
     async with running(*(source.poll(key, spread_s) for key in range(healthy.stop))):
         await asyncio.sleep(recovery_s + 3 * PERIOD_S)
@@ -71,7 +71,7 @@ async def test_healthy_queries_recover(
 
 
 async def test_outage_fails_waiters_early_and_recovery_is_immediate() -> None:
-    source = Source(Bulkhead(8), hanging=100)
+    source = Source(ConcurrencyLimiter(8), hanging=100)
     assert not any(await asyncio.gather(*map(source.read, range(100))))
     assert now_s() == pytest.approx(30)
     source.hanging.clear()
@@ -79,8 +79,8 @@ async def test_outage_fails_waiters_early_and_recovery_is_immediate() -> None:
     assert now_s() < 31
 
 
-async def test_repaired_query_leaves_a_crowded_quarantine() -> None:
-    source = Source(Bulkhead(32), hanging=20)
+async def test_repaired_query_leaves_a_crowded_backoff_queue() -> None:
+    source = Source(ConcurrencyLimiter(32), hanging=20)
     async with running(*map(source.poll, range(20))):
         await asyncio.sleep(300)
         source.hanging -= {0, 7, 19}
@@ -88,11 +88,11 @@ async def test_repaired_query_leaves_a_crowded_quarantine() -> None:
     assert all(source.last_disturbed_s[key] < 500 < source.last_success_s[key] for key in (0, 7, 19))
 
 
-async def test_slow_failures_are_quarantined() -> None:
-    source = Source(Bulkhead(2), hanging=2)
+async def test_slow_failures_are_in_backoff() -> None:
+    source = Source(ConcurrencyLimiter(2), hanging=2)
 
     async def fail_slowly(key: int) -> None:
-        async with source.bulkhead.permit(key):
+        async with source.limiter.permit(key):
             await asyncio.sleep(10)
             raise OSError("504")
 
@@ -105,8 +105,8 @@ async def test_slow_failures_are_quarantined() -> None:
 
 @pytest.mark.parametrize("after_grant", [False, True])
 async def test_cancelled_waiter_does_not_leak_permit(*, after_grant: bool) -> None:
-    source = Source(Bulkhead(1), hanging=0)
-    async with source.bulkhead.permit(0):
+    source = Source(ConcurrencyLimiter(1), hanging=0)
+    async with source.limiter.permit(0):
         waiter = asyncio.create_task(source.read(1))
         await asyncio.sleep(1)
         if not after_grant:
@@ -116,7 +116,7 @@ async def test_cancelled_waiter_does_not_leak_permit(*, after_grant: bool) -> No
 
 
 async def test_new_hangs_do_not_starve_a_repaired_query() -> None:
-    source = Source(Bulkhead(32), hanging=1)
+    source = Source(ConcurrencyLimiter(32), hanging=1)
     async with running(*map(source.poll, range(10))):
         await asyncio.sleep(600)
         source.hanging = set(range(10))
@@ -127,7 +127,7 @@ async def test_new_hangs_do_not_starve_a_repaired_query() -> None:
 
 
 async def test_thousand_queries_recover_from_an_outage() -> None:
-    source = Source(Bulkhead(32), hanging=1000)
+    source = Source(ConcurrencyLimiter(32), hanging=1000)
     async with running(*map(source.poll, range(1000))):
         await asyncio.sleep(120)
         source.hanging.clear()
@@ -136,7 +136,7 @@ async def test_thousand_queries_recover_from_an_outage() -> None:
 
 
 async def test_slow_queries_recover_from_an_outage() -> None:
-    source = Source(Bulkhead(32), hanging=200)
+    source = Source(ConcurrencyLimiter(32), hanging=200)
     source.latency_s = 3
     async with running(*map(source.poll, range(200))):
         await asyncio.sleep(600)
@@ -159,12 +159,12 @@ def test_repaired_query_recovers_within_two_minutes(
     limits: tuple[int, int], hanging: int, namespaces: int, queries_per_hpa: int, outage_s: int
 ) -> None:
     async def main() -> None:
-        source = Source(Bulkhead(*limits), hanging)
+        source = Source(ConcurrencyLimiter(*limits), hanging)
         for key in range(hanging + 1):
             hpa = key // queries_per_hpa
             source.requesters[key] = Requester(f"namespace-{hpa % namespaces}", f"hpa-{hpa}")
         async with running(*map(source.poll, range(hanging + 1))):
-            await asyncio.sleep(100 + 2 * hanging)  # Each hanging query must time out once to be quarantined.
+            await asyncio.sleep(100 + 2 * hanging)  # Each hanging query must time out once to enter backoff.
             source.hanging.add(hanging)
             await asyncio.sleep(outage_s)
             source.hanging.remove(hanging)
