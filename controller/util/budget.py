@@ -20,10 +20,10 @@ _FAST: Final = -1
 
 @dataclass
 class _Account:
-    """The state of one namespace. `awaiting_turn` has the hashes of the rejected requests."""
+    """The state of one namespace. `awaiting_turn` maps the hash of a rejected request to whether it is back."""
 
     updated_s: float
-    awaiting_turn: TTLCache[int, None]
+    awaiting_turn: TTLCache[int, bool]
     balance_s: float = BURST_S
     round_number: int = 0
 
@@ -67,11 +67,13 @@ class TimeBudget:
 
         digest = hash((namespace, key))
         has_had_turn = self._last_rounds.get(digest) == account.round_number
-        if has_had_turn and account.awaiting_turn:
+        if has_had_turn and not all(account.awaiting_turn.values()):
             return False
-        if has_had_turn:
+        # An admitted request can be rejected again while it waits for a permit, so the round lasts until it has run.
+        if has_had_turn and not account.awaiting_turn:
             account.round_number += 1
-        account.awaiting_turn.pop(digest, None)
+        if digest in account.awaiting_turn:
+            account.awaiting_turn[digest] = True
         return True
 
     def keep_turn(self, namespace: str, key: Hashable) -> None:
@@ -79,11 +81,13 @@ class TimeBudget:
         account = self._refill(namespace)
         digest = hash((namespace, key))
         if self._last_rounds.get(digest) not in (_FAST, account.round_number):
-            account.awaiting_turn[digest] = None
+            account.awaiting_turn[digest] = False
 
     def record_fast(self, namespace: str, key: Hashable) -> None:
         """Record a request that succeeded without a charge."""
-        self._last_rounds[hash((namespace, key))] = _FAST
+        digest = hash((namespace, key))
+        self._last_rounds[digest] = _FAST
+        self._refill(namespace).awaiting_turn.pop(digest, None)
 
     def charge(self, namespace: str, key: Hashable, duration_s: float) -> float:
         """Charge the time of a slow request. Return the new balance in seconds, which is at least `-BURST_S`."""

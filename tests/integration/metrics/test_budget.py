@@ -200,7 +200,7 @@ def test_slow_queries_take_turns(spacing_s: float) -> None:
             async with running(*polls):
                 await asyncio.sleep(300)
         for reads in world.reads.values():
-            assert any(not read.error for read in reads[-6:])  # Two rounds, of three periods each.
+            assert any(not read.error for read in reads[-5:])
 
     run_in_virtual_time(main)
 
