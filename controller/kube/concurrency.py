@@ -28,8 +28,11 @@ RETRY_WAIT_MAX_S: Final = 60.0
 NAMESPACE_PERMITS: Final = 2
 """The queries that a namespace's tenant wrote and that may run at a time."""
 
+PROVEN_MIN: Final = 5
+"""New queries may use all those permits after this many were fast in a row."""
+
 SLOW_TRUSTED_PERMITS: Final = 10
-"""The same for the administrator's queries that are slow. Together they are charged like one query of the tenant."""
+"""A namespace's permits for the administrator's slow queries. Together they are charged like one tenant's query."""
 
 FAST_S: Final = 1.0
 """A query that takes at most this long is not charged to its namespace."""
@@ -68,7 +71,7 @@ class _NamespacePools:
     """The permits of one namespace. New and slow queries also need the one `slow` permit, so fast ones can pass.
 
     Attributes:
-        are_new_queries_fast: Whether a new query was fast, and no query has been slow since.
+        proven_count: The queries that have proved to be fast since the last slow query.
         stalled_since_s: The loop time since which every query that used to be fast has been slow, or None.
     """
 
@@ -77,7 +80,7 @@ class _NamespacePools:
         self.slow = FairSemaphore(1, keeps_reserve=False)
         self.slow_trusted = FairSemaphore(SLOW_TRUSTED_PERMITS, keeps_reserve=False)
         self.has_abandoned = False
-        self.are_new_queries_fast = False
+        self.proven_count = 0
         self.stalled_since_s: float | None = None
 
 
@@ -234,7 +237,7 @@ class ConcurrencyLimiter:
         permits.callback(pools.all.release)
 
         # After a restart all queries are new, and need both permits to keep their period.
-        if pools.are_new_queries_fast and not self._budget.was_slow(namespace, key):
+        if pools.proven_count >= PROVEN_MIN and not self._budget.was_slow(namespace, key):
             slow_permit.close()
         return True
 
@@ -247,13 +250,13 @@ class ConcurrencyLimiter:
 
     def _record_fast(self, key: Hashable, namespace: str, pools: _NamespacePools) -> None:
         if not self._budget.was_fast(namespace, key):
-            pools.are_new_queries_fast = True
+            pools.proven_count += 1
         pools.stalled_since_s = None
         self._budget.record_fast(namespace, key)
 
     def _record_slow(self, key: Hashable, namespace: str, pools: _NamespacePools, duration_s: float) -> None:
         has_become_slow = self._budget.was_fast(namespace, key)
-        pools.are_new_queries_fast = False
+        pools.proven_count = 0
         self._charge(key, namespace, pools, duration_s)
         if has_become_slow:
             if pools.stalled_since_s is None:
