@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from controller.algorithm.extensions.pause import describe_pause
 from controller.api import conditions
 from controller.api.events import PostedEvent
+from controller.api.quantity import INT64_MAX, INT64_MIN, from_milli
 from controller.api.spec import (
     Autoscaler,
     ExternalMetric,
@@ -170,14 +171,32 @@ def _classify_failure(failure: Condition, *, is_guarded: bool) -> Limit:
 
 
 def _read_values(hpa: Autoscaler, status: Status) -> list[MetricValue]:
-    """Return a value for each metric, or nothing if the last sync did not evaluate these metrics."""
+    """Return a value for each metric, or nothing if the last sync did not record their values."""
     values = []
     for index, metric in enumerate(hpa.metrics):
         entry = find_entry(metric, index, status)
         if entry is None:
             return []
+        if _is_divided_by_zero(entry, status):
+            if not _is_idle(status):
+                return []
+            entry = replace(entry, average_value=from_milli(0))
         values.append(_read_value(metric, entry))
     return values
+
+
+def _is_divided_by_zero(entry: MetricStatus, status: Status) -> bool:
+    """Return whether an entry has the average of a total over no pods, which upstream stores as an extreme integer."""
+    if entry.type not in ("Object", "External") or entry.average_value is None:
+        return False
+    milli = entry.average_value.milli()
+    return milli == INT64_MIN or (milli == INT64_MAX and not status.replicas_current)
+
+
+def _is_idle(status: Status) -> bool:
+    """Return whether no metric asked for a replica."""
+    is_lowered = any(condition.reason in _LOWERING_REASONS for condition in status.conditions)
+    return not (status.replicas_desired or is_lowered or list_extensions(status))
 
 
 def _read_value(metric: MetricSpec, entry: MetricStatus) -> MetricValue:

@@ -13,8 +13,9 @@ from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import Written
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import ReadFailure, Reading
+from controller.api.quantity import INT64_MAX, INT64_MIN, from_milli
 from controller.api.spec import Autoscaler, Behavior, MetricSpec
-from controller.api.status import Status
+from controller.api.status import MetricStatus, Status
 from controller.tools.explain.report import explain_sync
 from controller.tools.explain.response import format_alternatives, list_steps
 from controller.tools.explain.status import Facts, build_status_headline, explain_status
@@ -204,3 +205,18 @@ def test_empty_result_of_an_annotated_query_is_no_fault_of_an_adapter(annotated:
     [sync] = run_syncs(b.hpa(BACKLOG), 3, [[b.series()]])
     [metric] = explain_status(replace(read_facts(sync), annotated=annotated)).metrics
     assert step in metric.remedy
+
+
+@pytest.mark.parametrize("milli", [INT64_MIN, INT64_MAX])
+@pytest.mark.parametrize(("desired", "values"), [(0, [0]), (2, [])])
+def test_average_over_zero_replicas_is_not_shown_as_load(milli: int, desired: int, values: list[int]) -> None:
+    entries = [
+        MetricStatus("External", metric=item.metric, average_value=from_milli(milli)) for item in (BACKLOG, GUARD)
+    ]
+    status = Status(replicas_desired=desired, metrics=tuple(entries))
+
+    state = summarize_status(b.hpa(BACKLOG, GUARD, replicas_min=0), status, 0)
+
+    assert state is not None
+    assert [metric.value for metric in state.point.metrics] == values
+    assert (state.point.desired, state.cause) == (desired, "")
