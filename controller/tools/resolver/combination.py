@@ -269,10 +269,14 @@ def _check_owner(plan: Plan, workload: WorkloadFacts) -> None:
     is_queue = any(map(QUEUE_NAME.search, (selection.given.name, *subjects)))
     is_reported_by_each_pod = any(len(list_values(series, label)) > 1 for label in ("instance", "pod"))
     is_elsewhere = get_scraped_namespace(series[0]) not in ("", workload.namespace)
-    if plan.is_counter or ((is_reported_by_each_pod or is_elsewhere) and not is_queue):
+    has_pod_label = any("pod" in name for name in list_labels(series))
+    # Only the name tells the load of a single pod from the backlog that an exporter reports.
+    is_pod_traffic = has_pod_label and _reports_traffic(selection) and not _WORK_NAME.search(selection.given.name)
+    looks_foreign = is_reported_by_each_pod or is_elsewhere or is_pod_traffic
+    if plan.is_counter or (looks_foreign and not is_queue):
         label = subjects[0] if subjects else "job"
         problem = "no label names the workload or its pods, so these may be another workload's series"
-        is_from_pods = not is_queue and any("pod" in name for name in list_labels(series))
+        is_from_pods = has_pod_label and not is_queue
         selection.doubt_label(label, problem, kind=DoubtKind.OTHER_WORKLOAD if is_from_pods else DoubtKind.SERIES)
 
 
