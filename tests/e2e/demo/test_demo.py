@@ -123,7 +123,7 @@ async def assert_scaled_by(plane: ControlPlane, output: str, manager: str) -> No
     assert web["spec"]["replicas"] > 1
     # Only the controller in the pod knows that the samples came from Prometheus. A local estimate would not.
     explanation = " ".join(output.partition(" explain ")[2].split())
-    assert 'rate(http_requests_total{pod!="",namespace="hpa-demo"}[21s] offset 1s)' in explanation
+    assert 'rate(http_requests_total{pod!="",namespace="hpa-demo"}[20s])' in explanation
     assert "http_requests_total" in hpa["metadata"]["annotations"]["hpa-controller.io/queries"]
     assert "\nhttp_requests_total " in output.partition(" metrics deployment/web")[2]
     assert "hpa-controller dashboard --context=" in output
