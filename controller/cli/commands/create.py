@@ -232,12 +232,13 @@ def _print_hold(stream: TextIO, draft: "Draft") -> None:
         return
     released = "-999/1" if metric.is_per_pod else "0/1"
     holding = "<unknown>/1" if metric.is_hold_guard else "1/1"
+    window_s = get_window_s(draft.manifest)
+    window = "the default" if window_s is None else f"{window_s}s"
     texts = [
         "a second metric blocks scale-down while the data is incomplete",
         f"kubectl shows it as {holding} then, and normally as {released}",
+        f"it needs a scale-down stabilization window of at least {metric.window_min_s}s; this HPA has {window}",
     ]
-    if (window_s := get_window_s(draft.manifest)) is not None:
-        texts.append(f"it needs a scale-down window of four scrapes; this HPA has {window_s}s")
     _print_block(stream, "Hold", texts)
 
 

@@ -63,14 +63,14 @@ def check_holds(hpa: Autoscaler, status: Status) -> Iterator[Finding]:
 
 
 def check_window(hpa: HorizontalPodAutoscaler, needed_s: int) -> Iterator[Finding]:
-    """Report a scale-down stabilization window that ends before a hold can begin."""
+    """Report a scale-down stabilization window that is too short to bridge the low values that no hold covers."""
     window_ns = Settings().downscale_stabilization_ns
     if hpa.spec.behavior is not None:
         _, window_ns = get_windows_ns(hpa.spec.behavior, Settings())
     if window_ns < needed_s * NANOSECONDS:
         text = (
-            f"the scale-down stabilization window of {window_ns // NANOSECONDS}s is shorter than four scrapes, "
-            "so a gap in monitoring can cause a scale-down before the hold begins"
+            f"the scale-down stabilization window of {window_ns // NANOSECONDS}s is too short for the scrape "
+            "interval, so a rollout or a gap in monitoring can cause a scale-down"
         )
         remedy = f"set spec.behavior.scaleDown.stabilizationWindowSeconds to at least {needed_s}"
         yield Finding(Code.PROMETHEUS_UNGUARDED, text, remedy, "advice")

@@ -431,10 +431,12 @@ class _MetricReviewer:
 
     async def _check_targets(self, check: QueryCheck) -> None:
         """Report scrape targets whose share of the load is missing from the value."""
-        if self._hold is not None:
-            self._review.findings += check_window(self._hpa, get_window_min_s(plan for _, plan in check.plans))
         if await self._report_hold(check.shape):
             return
+        if self._hold is not None:
+            plans = [plan for _, plan in check.plans]
+            needed_s = get_window_min_s(plans, is_per_pod=isinstance(self._metric, PodsMetric))
+            self._review.findings += check_window(self._hpa, needed_s)
         for _, plan in check.plans:
             if plan.targets is None or not plan.targets.is_exclusive:
                 continue

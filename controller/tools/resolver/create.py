@@ -23,11 +23,11 @@ from controller.tools.errors import CommandError, UsageError
 from controller.tools.formatting import format_amount, format_replicas
 from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver import manifests
-from controller.tools.resolver.definition import DerivedMetric, get_window_min_s
+from controller.tools.resolver.definition import DerivedMetric
 from controller.tools.resolver.emptiness import explain_empty
 from controller.tools.resolver.manifests import Manifest, NamedMetric
 from controller.tools.resolver.model import Overrides, UnresolvedError, WorkloadFacts, choose_query
-from controller.tools.resolver.rendering import COMPLETE_SCRAPES, PlanRenderer
+from controller.tools.resolver.rendering import PlanRenderer
 from controller.tools.resolver.resolver import NoSeriesError, Resolver
 from controller.tools.resolver.trial import NoValueError, TrialResult, TrialRunner
 from controller.tools.resolver.written import define_query, force_query
@@ -131,9 +131,8 @@ class Creator:
         metric = await define_metric(resolver, self._workload, replace(self._request, overrides=overrides))
         if self.is_for_keda:
             metric = _convert_for_keda(metric, self._request)
-        runner = TrialRunner(resolver, self._cluster.client, self._workload)
         target = self._get_target()
-        trial = await run_checked(runner, metric, target, self._list_other_metrics())
+        trial = await self._run_trial(resolver, metric, target)
         warnings = (*metric.warnings, *self._warn_of_new_type(metric), *_list_trial_warnings(metric, trial, target))
         manifest = await self._build_manifest(metric)
         return Draft(manifest, metric, target, trial, (*warnings, *_warn_of_short_window(manifest, metric)))
@@ -170,6 +169,15 @@ class Creator:
     async def refresh(self, draft: Draft) -> Manifest:
         """Return the manifest again. A status update since the draft would make a replacement conflict."""
         return await self._build_manifest(draft.metric)
+
+    async def _run_trial(self, resolver: Resolver, metric: DerivedMetric, target: str) -> TrialResult:
+        workload = self._workload
+        may_be_idle = self.existing is not None and self.existing.spec.replicas_min == 0
+        if may_be_idle and not workload.scale.replicas:  # The HPA is not off, but a trial divides by the replicas.
+            workload = replace(workload, scale=replace(workload.scale, replicas=1, status_replicas=1))
+        runner = TrialRunner(resolver, self._cluster.client, workload)
+        trial = await run_checked(runner, metric, target, self._list_other_metrics())
+        return replace(trial, replicas=self._workload.scale.replicas)
 
     def _get_kept_target_metric(self) -> NamedMetric | None:
         """Return the replaced metric if its target value is kept."""
@@ -215,8 +223,7 @@ class Creator:
 
     async def _build_manifest(self, metric: DerivedMetric) -> Manifest:
         manifest = await self._place_metric(metric)
-        if metric.hold:
-            manifests.extend_default_window(manifest, get_window_min_s(metric.plans))
+        manifests.extend_default_window(manifest, metric.window_min_s)
         return manifest
 
     async def _place_metric(self, metric: DerivedMetric) -> Manifest:
@@ -269,11 +276,10 @@ def _find_existing(
 
 def _warn_of_short_window(manifest: Manifest, metric: DerivedMetric) -> Iterator[str]:
     window_s = manifests.get_window_s(manifest)
-    needed_s = get_window_min_s(metric.plans)
-    if metric.hold and window_s is not None and window_s < needed_s:
+    if window_s is not None and window_s < metric.window_min_s:
         yield (
-            f"a gap in monitoring can cause a scale-down, because the HPA's scale-down stabilization window is only "
-            f"{window_s}s; raise it to {needed_s}s, which is four scrape intervals"
+            "a rollout or a gap in monitoring can cause a scale-down, because the HPA's scale-down stabilization "
+            f"window is only {window_s}s; raise it to {metric.window_min_s}s"
         )
 
 
@@ -360,8 +366,8 @@ def _explain_young_or_silent(metric: DerivedMetric) -> UnresolvedError | None:
     for plan in metric.plans:
         selection = plan.selection
         name = selection.given.name
-        if plan.is_counter and max(len(item.samples) for item in selection.series) <= COMPLETE_SCRAPES:
-            return UnresolvedError(f"{name} is too new for a rate; try again in {COMPLETE_SCRAPES * plan.interval_s}s")
+        if plan.is_counter and all(len(item.samples) == 1 for item in selection.series):
+            return UnresolvedError(f"{name} is too new for a rate; try again in {plan.interval_s}s")
         if not plan.is_counter and not plan.is_absent_zero and selection.age_s > plan.interval_s:
             last = format_amount(round(max(item.value for item in selection.series) * 1000))
             problem = f"{name} is absent now, and its last value was {last}; try again when it is back"

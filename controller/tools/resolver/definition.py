@@ -13,7 +13,7 @@ from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.promql.selectors import Matcher, format_matchers
 from controller.tools.holds import GUARD_SUFFIX, HOLD_SUFFIX
 from controller.tools.query_shape import QueryShape
-from controller.tools.resolver.combination import infer_target_type, list_queue_parts
+from controller.tools.resolver.combination import infer_target_type, is_sampled_load, list_queue_parts
 from controller.tools.resolver.model import (
     Choice,
     Doubt,
@@ -33,6 +33,10 @@ from controller.tools.resolver.scraping import decide_zero
 
 _NAME_MAX: Final = 200
 _DIGEST_LENGTH: Final = 8
+_POD_RATE_WINDOW_INTERVALS: Final = 12
+_POD_GAUGE_WINDOW_INTERVALS: Final = 20
+_WINDOW_MAX_S: Final = 3600
+"""The longest stabilization window that the API server accepts."""
 
 
 class DerivedMetric(msgspec.Struct, frozen=True):
@@ -89,6 +93,11 @@ class DerivedMetric(msgspec.Struct, frozen=True):
         return queries
 
     @property
+    def window_min_s(self) -> int:
+        """The shortest scale-down stabilization window that the hold needs, or 0 without a hold."""
+        return get_window_min_s(self.plans, is_per_pod=self.is_per_pod) if self.hold else 0
+
+    @property
     def multiplies_replicas(self) -> bool:
         """Whether a total has a Value target. More pods do not lower it, so every sync applies the same factor."""
         return self.is_total and self.target_type == "Value"
@@ -131,9 +140,21 @@ def format_reference(target: Reference) -> dict[str, str]:
     return {"apiVersion": target.api_version, "kind": target.kind, "name": target.name}
 
 
-def get_window_min_s(plans: Iterable[Plan]) -> int:
-    """Return the shortest scale-down stabilization window that bridges the start of a fault, until a hold begins."""
-    return SCRAPES_PER_WINDOW * max((plan.interval_s for plan in plans), default=0)
+def get_window_min_s(plans: Iterable[Plan], *, is_per_pod: bool) -> int:
+    """Return the shortest scale-down stabilization window that bridges the low values that no hold covers.
+
+    For a total, that is the start of a fault. A Pods metric is also low throughout a rolling update, while the old
+    pods release the hold: each new pod lacks about 1.2 intervals of its load in a rate, and 2 in an averaged gauge.
+    In a window ten times as long, some sync is at most about 10% too low, which is the default tolerance.
+    """
+
+    def count_intervals(plan: Plan) -> int:
+        if not is_per_pod:
+            return SCRAPES_PER_WINDOW
+        return _POD_GAUGE_WINDOW_INTERVALS if is_sampled_load(plan) else _POD_RATE_WINDOW_INTERVALS
+
+    needed_s = max((count_intervals(plan) * plan.interval_s for plan in plans), default=0)
+    return min(needed_s, _WINDOW_MAX_S)
 
 
 def build_metric_name(series: str, *, is_rate: bool, prefix: str = "") -> str:

@@ -19,7 +19,6 @@ Manifest = dict[str, Any]
 NamedMetric = PodsMetric | ObjectMetric | ExternalMetric
 
 DEFAULT_WINDOW_S: Final = Settings().downscale_stabilization_ns // NANOSECONDS
-_WINDOW_MAX_S: Final = 3600
 
 
 class _Dumper(yaml.SafeDumper):
@@ -65,7 +64,7 @@ def extend_default_window(manifest: Manifest, needed_s: int) -> None:
     """Set the scale-down stabilization window if the HPA has the default, and that is too short."""
     if get_window_s(manifest) is None and needed_s > DEFAULT_WINDOW_S:
         behavior = manifest["spec"].setdefault("behavior", {})
-        behavior.setdefault("scaleDown", {})["stabilizationWindowSeconds"] = min(needed_s, _WINDOW_MAX_S)
+        behavior.setdefault("scaleDown", {})["stabilizationWindowSeconds"] = needed_s
 
 
 def find_replaced(hpa: HorizontalPodAutoscaler, name: str) -> list[int]:

@@ -17,7 +17,7 @@ from controller.tools.resolver.ownership import list_origin_matchers
 from controller.tools.resolver.pod_names import require_pod_matcher
 from controller.tools.resolver.samples import SCRAPES_PER_WINDOW
 
-COMPLETE_SCRAPES: Final = SCRAPES_PER_WINDOW + 1
+_COMPLETE_SCRAPES: Final = SCRAPES_PER_WINDOW + 1
 """The samples that release a hold. A rate needs four, and the fifth covers targets that return one interval apart."""
 
 _RANGE_MAX_S: Final = 3600
@@ -61,7 +61,7 @@ class PlanRenderer:
         self._pod = format_label(plan.selection.pod_label) if plan.selection.pod_label else ""
         self._range = self._format_intervals(SCRAPES_PER_WINDOW)
 
-        scrapes = max(COMPLETE_SCRAPES, math.ceil(range_s / plan.interval_s) + 1)
+        scrapes = max(_COMPLETE_SCRAPES, math.ceil(range_s / plan.interval_s) + 1)
         self._needed = min(scrapes, _RANGE_MAX_S // plan.interval_s - 1)
         self._hold_range = self._format_intervals(self._needed + 1)  # One scrape may fail, or still run.
 

@@ -36,10 +36,6 @@ END_S = 765
 FAULT_S = 330
 """The duration of a fault. It outlasts both the lookback of Prometheus and the default stabilization window."""
 
-_ROLLOUT_STEP_S = 20
-_SURGE_S = 40
-"""Long enough for two scrapes of the new pods. Before that, no query has a rate for them."""
-
 _SIDECAR_JOB = "sidecars"
 _SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz"
 Key = frozenset[tuple[str, str]]
@@ -54,7 +50,8 @@ class Event:
         hides: The targets that leave discovery: `all`, `one` or none.
         has_sidecars: Whether the pods get a second target at `START_S`, which stays in discovery.
         exporter: `rollout` replaces each pod of the exporter for good, and `replica` adds one for good.
-        surges: Whether all pods are replaced at once for good, with a surge of 100%.
+        rollout_step_s: The time per pod of a rolling update, or 0 for none.
+        surge_s: The time for which the old pods stay after all new pods have started at once, or 0 for no new pods.
         lacks_series: The pods that are scraped without the series: `all`, the `new` ones for good, or none.
         is_uneven: Whether one pod has half of the load at all times.
         has_twin: Whether a pod of another workload exports the series in the same job at all times.
@@ -70,8 +67,8 @@ class Event:
     are_all_down: bool = False
     is_backend_down: bool = False
     exporter: str = ""
-    is_rolled_out: bool = False
-    surges: bool = False
+    rollout_step_s: int = 0
+    surge_s: int = 0
     lacks_series: str = ""
     is_uneven: bool = False
     has_twin: bool = False
@@ -101,30 +98,30 @@ EVENTS = {
     "backend down": Event(is_backend_down=True),
     "exporter rollout": Event(exporter="rollout"),
     "exporter replica": Event(exporter="replica"),
-    "workload rollout": Event(is_rolled_out=True),
+    "workload rollout": Event(rollout_step_s=20),
     "load stops": Event(load_factor=0),
     "neighbor": Event(has_neighbor=True),
     "load doubles": Event(load_factor=2),
-    "rollout with full surge": Event(surges=True),
+    "rollout with full surge": Event(surge_s=30),
     "long outage with uneven load": Event(outage_s=FAULT_S, is_uneven=True),
     "all targets leave with uneven load": Event(hides="all", is_uneven=True),
     "all targets down beside a twin": Event(are_all_down=True, is_uneven=True, has_twin=True),
     "series dropped beside a twin": Event(lacks_series="all", has_twin=True),
-    "series renamed beside a twin": Event(lacks_series="new", surges=True, has_twin=True),
+    "series renamed beside a twin": Event(lacks_series="new", surge_s=30, has_twin=True),
     "longer interval": Event(interval_s=60),
     "other namespace": Event(moves_namespace=True),
 }
 
 
 def list_members(setup: Setup, event: Event, at_s: float) -> list[Member]:
-    """Return the pods at a time. A rollout adds a pod, and removes an old one ten seconds later."""
+    """Return the pods at a time. A rollout adds a pod, and removes an old one half a step later."""
     indexes: Iterable[int] = range(REPLICAS)
-    if event.is_rolled_out and at_s >= 0:
-        started = min(REPLICAS, int(at_s // _ROLLOUT_STEP_S) + 1)
-        stopped = min(REPLICAS, int((at_s + _ROLLOUT_STEP_S / 2) // _ROLLOUT_STEP_S))
+    if event.rollout_step_s and at_s >= 0:
+        started = min(REPLICAS, int(at_s // event.rollout_step_s) + 1)
+        stopped = min(REPLICAS, int((at_s + event.rollout_step_s / 2) // event.rollout_step_s))
         indexes = range(stopped, REPLICAS + started)
-    if event.surges and at_s >= 0:
-        indexes = range(0 if at_s < _SURGE_S else REPLICAS, 2 * REPLICAS)
+    if event.surge_s and at_s >= 0:
+        indexes = range(0 if at_s < event.surge_s else REPLICAS, 2 * REPLICAS)
     indexes = list(indexes)
     subnet = zlib.crc32(setup.name.encode()) % 62_500
     members = []

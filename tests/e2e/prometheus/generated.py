@@ -38,6 +38,9 @@ TIMING_FLAGS = (
     "--horizontal-pod-autoscaler-sync-period=2s",
     "--horizontal-pod-autoscaler-downscale-stabilization=15s",
 )
+MISTYPED_QUEUE = "mistyped queue"
+"""`doctor` lists the queues without a command, because the written queue may exist and be empty."""
+
 _SCRAPES_NEEDED = 12
 _OUTAGE_S = 20
 _LINKS = ("metric", "value")
@@ -49,6 +52,7 @@ def list_breakages(query: str, metric: dict[str, Any], series: str) -> Iterator[
         "no rate": (r"rate\((.*?)\[\w+\]\)", r"\1"),
         "range shorter than a scrape": (r"(rate\(.*?)\[\w+\]", r"\1[500ms]"),
         "totals added to their parts": (r',?container!=""', ""),
+        MISTYPED_QUEUE: ('"orders"', '"order"'),
         "label of another layout": (rf"({series})\{{(?=[^}}])", r'\1{kubernetes_name="web",'),
     }
     for name, (pattern, replacement) in edits.items():
@@ -65,6 +69,10 @@ def _list_overrides(scene: Scene) -> list[str]:
     """Return the flag with which the user says that a silent pod is idle. Only a counter with labels shows that."""
     is_inferred = scene.is_counter and len(scene.parts) > 1
     return ["--absent-as-zero=true"] if scene.is_gappy and not is_inferred else []
+
+
+def _names_queue(finding: Mapping[str, Any]) -> bool:
+    return 'holds "orders"' in finding["text"]
 
 
 class Run:
@@ -191,11 +199,22 @@ class Run:
             command = "doctor", f"--namespace={scene.namespace}", "--output=json"
             findings = json.loads((await asyncio.to_thread(run_cli, *command, *self._flags)).output)["findings"]
             problems[:] = (item for item in findings if item["severity"] == "problem" and item["link"] in _LINKS)
-            return any(item["snippet"] for item in problems) if needs_fix else not problems
+            return any(item["snippet"] or _names_queue(item) for item in problems) if needs_fix else not problems
 
         with suppress(TimeoutError):
             await wait_until(has_settled, "the diagnosis", timeout_s=60, poll_s=3)
         return problems
+
+    async def prepare_fix(self, scene: Scene, breakage: str, original: Sequence[str]) -> Sequence[str]:
+        """Return the command that `doctor` prints. For a mistyped queue, delete the HPA and return its `original`."""
+        problems = await self.diagnose(scene, needs_fix=True)
+        if breakage.startswith(MISTYPED_QUEUE):
+            assert any(map(_names_queue, problems)), (scene.layout, problems)
+            await self._plane.admin.delete(autoscalers.path(scene.namespace, "web"))
+            return original
+        snippets = [item["snippet"] for item in problems if item["snippet"]]
+        assert snippets, (scene.layout, breakage, problems)
+        return read_fix(snippets[0]) + _list_overrides(scene)
 
 
 async def restart_prometheus(prometheus: Prometheus) -> None:
@@ -263,10 +282,7 @@ async def check_scenes(directory: Path, seed: int, count: int, *, is_built_in: b
         await run.restart_controller()
         fixes = {}
         for scene, breakage in zip(scenes, breakages, strict=True):
-            problems = await run.diagnose(scene, needs_fix=True)
-            snippets = [item["snippet"] for item in problems if item["snippet"]]
-            assert snippets, (scene.layout, breakage, problems)
-            fixes[scene.namespace] = read_fix(snippets[0]) + _list_overrides(scene)
+            fixes[scene.namespace] = await run.prepare_fix(scene, breakage, commands[scene.namespace])
         await run.create_all(fixes)
         for scene in scenes:
             scene.replicas = 3 + (scene.replicas + 1) % 3  # A count that only stayed where it was proves nothing.

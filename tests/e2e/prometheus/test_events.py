@@ -1,7 +1,7 @@
 """Derive a metric for every set-up, and evaluate it through every event on a real Prometheus.
 
-The series are written in advance, so nothing depends on the machine's speed. The algorithm runs with the shortest
-stabilization window that a hold allows, because a longer one would hide faults.
+The series are written in advance, so nothing depends on the machine's speed. The algorithm runs with at most the
+stabilization window that `create` ensures, because a longer one would hide faults.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ from tests.e2e.prometheus.events import (
     FALL_S,
     FAULT_S,
     INTERVAL_S,
+    JITTER_S,
     LOAD,
     REPLICAS,
     REPLICAS_AT_END,
@@ -54,7 +55,7 @@ from tests.e2e.prometheus.events import (
     Simulation,
     list_members,
 )
-from tests.e2e.prometheus.generated import list_breakages
+from tests.e2e.prometheus.generated import MISTYPED_QUEUE, list_breakages
 from tests.e2e.prometheus.layouts import TARGET
 from tests.e2e.prometheus.pinning_proxy import PinningProxy
 from tests.e2e.prometheus.programs import Prometheus
@@ -173,7 +174,7 @@ class Bench:
                 values.setdefault(at_s - self.event_s, {})[series["metric"].get("pod", "")] = float(value)
         return values
 
-    async def run(self, setup: Setup, metric: DerivedMetric, event: Event, world: str) -> list[Sync]:
+    async def run(self, setup: Setup, metric: DerivedMetric, event: Event, world: str, window_s: int = 0) -> list[Sync]:
         """Return the syncs for each phase of the period. Through the served APIs, a value can be older than a hold."""
         forced = {_WORLD: world}
         if not metric.value_reason:
@@ -182,7 +183,7 @@ class Bench:
             forced[_WORLD] = "none"
         results = [await self.evaluate(query, forced) for query in metric.queries.values()]
         spec = parse_spec({"scaleTargetRef": {}, "maxReplicas": 1000, "metrics": metric.build_metrics(str(TARGET))})
-        window_s = 2 * WINDOW_S if metric.is_per_pod and needs_longer_window(setup, event) else WINDOW_S
+        window_s = window_s or choose_window_s(setup, metric, event)
         hpa = Autoscaler("shop", "web", spec, Settings(downscale_stabilization_ns=window_s * NANOSECONDS))
 
         syncs = []
@@ -205,11 +206,13 @@ class Bench:
 _build_pods = functools.cache(b.pods)
 
 
-def needs_longer_window(setup: Setup, event: Event) -> bool:
-    """Return whether this is one of the two documented cases in which a Pods metric needs eight intervals."""
-    if setup.is_counter:
-        return INTERVAL_S < event.outage_s <= 2 * INTERVAL_S  # A pod that missed only one scrape releases the hold.
-    return event.is_rolled_out  # A new pod's average starts from zero.
+def choose_window_s(setup: Setup, metric: DerivedMetric, event: Event) -> int:
+    """Return a window that is no longer than the one that `create` ensures. Most events need much less."""
+    is_missed_once = setup.is_counter and INTERVAL_S < event.outage_s <= 2 * INTERVAL_S
+    averages_new_pods = not setup.is_counter and event.rollout_step_s
+    if metric.hold and (is_missed_once or averages_new_pods):
+        return min(2 * WINDOW_S, metric.window_min_s)
+    return WINDOW_S
 
 
 def read(values: Mapping[str, float], pods: Sequence[str], *, is_per_pod: bool) -> Reading:
@@ -352,6 +355,12 @@ def find_faults(event: Event, syncs: list[Sync], *, can_scale_up: bool = True, i
     return faults[:3]
 
 
+def is_waiting_for_rate(event: Event, sync: Sync) -> bool:
+    """Return whether a sync keeps the count because the old pods are gone before the new pods' second scrape."""
+    second_scrape_s = 2 * INTERVAL_S + JITTER_S + _CACHE_LIFETIME_S
+    return 0 < event.surge_s <= sync.at_s < second_scrape_s and sync.replicas in (None, REPLICAS)
+
+
 def get_limit(setup: Setup, metric: DerivedMetric, event: Event, simulation: Simulation) -> str:
     """Return what `doctor` must say about a pair for which no query can stay right, or ""."""
     is_partial_total = not metric.is_per_pod and simulation.source_count > 1
@@ -369,6 +378,8 @@ async def test_no_event_moves_the_replicas_away_from_the_right_count(bench: Benc
         world = f"{name}/{event_name}"
         simulation = await bench.store(setup, event, world)
         syncs = await bench.run(setup, metric, event, world)
+        if metric.is_per_pod and setup.is_counter:
+            syncs = [sync for sync in syncs if not is_waiting_for_rate(event, sync)]
         is_permanent = event.moves_namespace or event.interval_s != INTERVAL_S or event.lacks_series == "new"
         found = find_faults(
             event, syncs, can_scale_up=simulation.source_count > 1 or not event.is_one_down, is_permanent=is_permanent
@@ -381,6 +392,20 @@ async def test_no_event_moves_the_replicas_away_from_the_right_count(bench: Benc
         if found:
             faults[event_name] = found
     assert not faults, f"{faults} {metric.queries}"
+
+
+@pytest.mark.parametrize("name", ["operator-counter", "operator-gauge"])
+async def test_created_window_bridges_a_rollout_or_an_outage_of_any_length(bench: Bench, name: str) -> None:
+    setup = SETUPS[name]
+    metric = await get_metric(bench, name)
+    events = [Event(rollout_step_s=step_s) for step_s in (10, 15, 25, 30, 40)]
+    events += (Event(outage_s=outage_s) for outage_s in (20, 25, 40))
+    events += (Event(surge_s=surge_s) for surge_s in (5, 15))
+    for index, event in enumerate(events):
+        world = f"window/{name}/{index}"
+        await bench.store(setup, event, world)
+        syncs = await bench.run(setup, metric, event, world, metric.window_min_s)
+        assert {sync.replicas for sync in syncs if sync.at_s < FALL_S} - {None} == {REPLICAS}, event
 
 
 @pytest.mark.parametrize("event_name", ["long outage", "all targets leave"])
@@ -496,16 +521,20 @@ async def test_doctor_names_the_crashed_pod_that_holds_a_total(bench: Bench) -> 
     assert finding.remedy == "fix or delete the pod"
 
 
-@pytest.mark.parametrize("window_s", [WINDOW_S - 1, WINDOW_S])
-async def test_doctor_reports_a_window_that_is_too_short(bench: Bench, window_s: int) -> None:
-    metric = await get_metric(bench, "django")
-    rules = {"stabilizationWindowSeconds": window_s, "selectPolicy": "Max", "policies": []}
-    workload = build_workload(SETUPS["django"], Event(), 0)
+@pytest.mark.parametrize(("name", "needed_s"), [("traefik", 60), ("django", 180), ("operator-gauge", 300)])
+@pytest.mark.parametrize("lacking_s", [0, 1])
+async def test_doctor_reports_a_window_that_is_too_short(
+    bench: Bench, name: str, needed_s: int, lacking_s: int
+) -> None:
+    metric = await get_metric(bench, name)
+    assert metric.window_min_s == needed_s
+    rules = {"stabilizationWindowSeconds": needed_s - lacking_s, "selectPolicy": "Max", "policies": []}
+    workload = build_workload(SETUPS[name], Event(), 0)
     behavior = {"scaleUp": rules, "scaleDown": rules}
     review = await review_metric(
         bench.open_resolver(bench.created_s), bench.client, workload, metric, behavior=behavior
     )
-    assert [item.code for item in review.findings] == (["prometheus-unguarded"] if window_s < WINDOW_S else [])
+    assert [item.code for item in review.findings] == (["prometheus-unguarded"] if lacking_s else [])
 
 
 async def test_derived_queries_are_short_lines_in_the_language_of_annotations(bench: Bench) -> None:
@@ -528,7 +557,7 @@ async def test_derived_queries_are_short_lines_in_the_language_of_annotations(be
 async def test_scale_up_is_never_behind_a_plain_rate(bench: Bench, name: str, plain: str) -> None:
     setup = SETUPS[name]
     metric = await get_metric(bench, name)
-    event = Event(load_factor=1.5, is_rolled_out=True)
+    event = Event(load_factor=1.5, rollout_step_s=20)
     await bench.store(setup, event, f"plain/{name}")
     counts = []
     for item in (metric, replace(metric, query=plain.replace("SERIES", setup.series), hold="")):
@@ -621,7 +650,7 @@ async def test_doctor_reports_assumed_copies_that_differ(bench: Bench) -> None:
     assert ["only the largest counts" in item.text for item in review.findings] == [True]
 
 
-async def test_doctor_offers_a_command_for_a_broken_query(bench: Bench) -> None:
+async def test_doctor_offers_a_command_or_the_right_value_for_a_broken_query(bench: Bench) -> None:
     missed = []
     for setup in generate_setups():
         metric = await get_metric(bench, setup.name)
@@ -630,7 +659,11 @@ async def test_doctor_offers_a_command_for_a_broken_query(bench: Bench) -> None:
         for kind, query, changed in list_breakages(metric.query, entry, setup.series):
             broken = replace(metric, query=query, target_type="AverageValue" if changed == entry else "Value")
             review = await review_metric(bench.open_resolver(bench.created_s), bench.client, workload, broken)
-            if not any(item.snippet and item.severity == "problem" for item in review.findings):
+            problems = [item for item in review.findings if item.severity == "problem"]
+            is_helpful = any(item.snippet for item in problems)
+            if kind == MISTYPED_QUEUE:
+                is_helpful = [('holds "orders"' in item.text, item.snippet) for item in problems] == [(True, "")]
+            if not is_helpful:
                 missed.append((setup.name, kind, [item.text for item in review.findings], review.skipped))
     assert not missed, "\n".join(map(str, missed))
 

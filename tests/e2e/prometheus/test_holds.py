@@ -116,10 +116,11 @@ async def test_hold_keeps_the_count_without_adding_a_replica_or_a_warning(tmp_pa
         await run.create_all({namespace: (*flags, f"-n={namespace}", case.source) for namespace, case in cases.items()})
         assert run.refused == {}
 
-        for namespace in cases:
+        for namespace, case in cases.items():
             path = autoscalers.path(namespace, "web")
             behavior = (await plane.admin.get(path))["spec"]["behavior"]
-            assert behavior["scaleDown"]["stabilizationWindowSeconds"] == 4 * INTERVAL_S
+            intervals = 12 if case.source == PER_POD else 4
+            assert behavior["scaleDown"]["stabilizationWindowSeconds"] == intervals * INTERVAL_S
             await plane.admin.patch(path, {"spec": {"behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}}})
         for namespace, case in cases.items():
             await wait_for_count(plane, namespace, case.replicas)

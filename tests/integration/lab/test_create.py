@@ -122,6 +122,10 @@ def test_replacement_neither_changes_a_query_in_use_nor_strands_the_workload_at_
             result = await run(harness, f"{replace} --metric http_requests_total")
             assert (result.code, "raise the HPA's minReplicas first" in result.errors) == (1, True), result
 
+            harness.lab.cluster.set_replicas("deployments.apps", "checkout", 0, "shop")
+            result = await run(harness, f"{replace} --metric queue_messages_ready --dry-run --yes")
+            assert (result.code, "Replicas: 0 now" in result.output) == (0, True), result
+
     run_in_virtual_time(main)
 
 

@@ -14,7 +14,7 @@ from controller.metrics.prometheus.promql.selectors import parse_series_selector
 from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver import manifests
 from controller.tools.resolver.combination import combine
-from controller.tools.resolver.definition import DerivedMetric, define, get_window_min_s
+from controller.tools.resolver.definition import DerivedMetric, define
 from controller.tools.resolver.model import Overrides, Series, UnresolvedError, WorkloadFacts
 from controller.tools.resolver.ownership import build_mention_pattern, select_series
 from controller.tools.resolver.pod_names import build_pod_name_pattern, match_pods
@@ -137,6 +137,7 @@ def test_query_is_derived(name: str, declared: str, found: list[Series], query: 
         ("work_total", "", [own(5000)], "may be a counter or a gauge"),
         ("work_total", "gauge", [own(rising)], "may be a counter or a gauge"),
         ("work", "counter", [own(rising, "api-0")], "another workload's series"),
+        ("requests_in_flight", "gauge", [own(5, "api-0")], "another workload's series"),
         ("work", "gauge", [own(5, namespace="staging")], "another"),
         ("work", "counter", [series(rising, ingress="web", exported_namespace="staging")], "another namespace"),
         ("work_bucket", "counter", [own(rising, le="1"), own(rising, le="+Inf")], "work_count"),
@@ -310,11 +311,14 @@ def test_name_depends_only_on_the_queries() -> None:
     assert len({emails.name, derive("invoices").name, replace(emails, hold="vector(0)").name}) == 3
 
 
-@pytest.mark.parametrize(("interval_s", "window_s"), [(15, None), (75, None), (120, 480)])
-def test_window_is_set_only_if_the_default_is_too_short(interval_s: int, window_s: int | None) -> None:
+@pytest.mark.parametrize(
+    ("kind", "interval_s", "window_s"),
+    [("counter", 25, None), ("counter", 60, 720), ("gauge", 15, None), ("gauge", 30, 600), ("gauge", 300, 3600)],
+)
+def test_window_is_set_only_if_the_default_is_too_short(kind: str, interval_s: int, window_s: int | None) -> None:
     found = Series(own(0).labels, [(step * interval_s, step) for step in range(6)])
     manifest = manifests.build_manifest("web", WORKLOAD, (1, 5), [], {})
-    manifests.extend_default_window(manifest, get_window_min_s(resolve("work", "counter", [found]).plans))
+    manifests.extend_default_window(manifest, resolve("work", kind, [found]).window_min_s)
     assert manifests.get_window_s(manifest) == window_s
 
 
