@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import time
+import tracemalloc
 from contextlib import suppress
 from typing import Any
 
@@ -153,22 +154,27 @@ async def test_oversized_response_is_not_read_to_end(monkeypatch: pytest.MonkeyP
             await client.get_in_parts("/x", RequestClass.SCALE, lambda _: None)
 
 
-async def test_successful_requests_leave_no_cyclic_garbage() -> None:
-    async def respond(_: web.Request) -> web.Response:
-        return web.Response(text="{}")
+async def test_bodies_are_freed_without_the_garbage_collector() -> None:
+    """Each `AsyncRetrying` refers to itself. That cycle must not keep a request or a response alive."""
+    size_bytes = 100_000
+
+    async def respond(request: web.Request) -> web.Response:
+        return web.Response(body=await request.read())
 
     app = web.Application()
     app.router.add_put("/x", respond)
     async with TestServer(app) as server, connected_to(str(server.make_url(""))) as client:
         await client.write("PUT", "/x", RequestClass.STATUS, b"{}")
-        gc.collect()
         gc.disable()
+        tracemalloc.start()
         try:
             for _ in range(100):
-                await client.write("PUT", "/x", RequestClass.STATUS, b"{}")
-            assert gc.collect() < 100
+                await client.write("PUT", "/x", RequestClass.STATUS, bytes(size_bytes))
+            kept_bytes, _ = tracemalloc.get_traced_memory()
         finally:
+            tracemalloc.stop()
             gc.enable()
+    assert kept_bytes < 20 * size_bytes
 
 
 async def test_get_in_parts_bounds_part_size() -> None:

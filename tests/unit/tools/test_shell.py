@@ -8,7 +8,10 @@ from controller.tools.shell import OMITTED, Command, format_commands, kubectl, m
 from tests.support.shell import hostile_text, paste
 
 ARGUMENTS = st.one_of(
-    hostile_text, hostile_text.map("--flag={}".format), st.text().filter(lambda text: "\0" not in text)
+    hostile_text,
+    hostile_text.map("--flag={}".format),
+    hostile_text.map("--{}=value".format),
+    st.text().filter(lambda text: "\0" not in text),
 )
 
 

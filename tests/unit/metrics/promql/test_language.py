@@ -158,3 +158,14 @@ def test_defensive_query_with_ten_selectors_is_accepted() -> None:
         f"unless on () (sum(up{{{pods}}}) or vector(0)) == 0",
     ]
     restrict_to_namespace(" ".join(parts), "shop")
+
+
+@pytest.mark.parametrize(
+    ("template", "part", "count"),
+    [("up%s", " + up", 19), ('up{a="%s"}', "x", 512), ('up{%s="a"}', "x", 128), ("%s", "x", 255)],
+    ids=["selectors", "label-value", "label-name", "metric-name"],
+)
+def test_query_may_reach_each_limit_but_not_exceed_it(template: str, part: str, count: int) -> None:
+    restrict_to_namespace(template % (part * count), "shop")
+    with pytest.raises(PromqlError):
+        restrict_to_namespace(template % (part * (count + 1)), "shop")

@@ -5,7 +5,8 @@ from random import Random
 
 import pytest
 
-from controller.metrics.prometheus.promql.patterns import is_allowed_pattern, join_names
+from controller.metrics.prometheus.promql.literals import PromqlError
+from controller.metrics.prometheus.promql.patterns import check_matchers, is_allowed_pattern, join_names
 from tests.support.tenant_queries import generate_pattern
 
 
@@ -46,3 +47,16 @@ def test_long_list_of_names_has_only_literals() -> None:
     assert join_names(names[:2]) == "queue.0|queue.1"
     assert all(re.fullmatch(join_names(names), name) for name in names)
     assert not re.fullmatch(join_names(names), "queue-0")
+
+
+@pytest.mark.parametrize("operator", ["=~", "!~"])
+def test_every_pattern_of_a_query_is_checked_but_no_plain_value(operator: str) -> None:
+    query = 'up{a=~"x"} + up{a=~"x",b%s"(.*a)+"}'
+    check_matchers(query % "=")
+    with pytest.raises(PromqlError, match="outside the grammar"):
+        check_matchers(query % operator)
+
+
+def test_error_quotes_only_the_start_of_a_long_pattern() -> None:
+    with pytest.raises(PromqlError, match=r'the pattern "a{40}…" has 300 bytes'):
+        check_matchers('up{a=~"%s"}' % ("a" * 300))
