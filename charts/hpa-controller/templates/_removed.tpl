@@ -8,7 +8,7 @@ alerts: still accepted in prometheus.prometheusRules.disabled.
 */}}
 {{- define "hpa-controller.removed" -}}
 values:
-  statusUpdateInterval: Use statusUpdateBudget, which is 20 per second by default.
+  statusUpdateInterval: Use --status-update-budget in extraArgs. Its default is 20 per second.
   keepHistory: >-
     After a restart, scaling history starts from the current replicas, as in Kubernetes.
     You can delete the ConfigMaps named LEASE-history-N.
@@ -148,13 +148,19 @@ alerts: [HPAControllerHistoryNotSaved]
 {{- end -}}
 
 {{- if $found -}}
-{{- /* The failed command may have unpinned the image, and --reuse-values would bring the old tag back. */ -}}
-{{- $_ := set $overrides "image.tag" (.Values.image.tag | default "") -}}
-{{- $command := printf "helm upgrade %s CHART --namespace %s --reuse-values" .Release.Name .Release.Namespace -}}
+{{- /* With `helm install`, `helm template` and Argo CD, there is no release to upgrade. */ -}}
+{{- $command := "Replace them in your values. These settings have the same effect:" -}}
+{{- if .Release.IsUpgrade -}}
+{{- /* The failed command may have chosen another image, and --reuse-values would bring the old image back. */ -}}
+{{- range list "registry" "repository" "tag" "digest" -}}
+{{- $_ := set $overrides (print "image." .) (get $.Values.image .) -}}
+{{- end -}}
+{{- $command = printf "Change your values file, or use the next command. It leaves out your other changes, so apply those afterwards. Replace CHART, and upgrade with: helm upgrade %s CHART --namespace %s --reuse-values" .Release.Name .Release.Namespace -}}
+{{- end -}}
 {{- range $key, $value := $overrides -}}
 {{- /* JSON can escape the only character that would end the shell's quotes. */ -}}
 {{- $command = printf "%s --set-json '%s=%s'" $command $key (toJson $value | replace "'" "\\u0027") -}}
 {{- end -}}
-{{- fail (printf "these settings were removed: %s.%s Change your values file, or upgrade with: %s" (uniq $found | join ", ") $warning $command) -}}
+{{- fail (printf "these settings were removed: %s.%s %s" (uniq $found | join ", ") $warning $command) -}}
 {{- end -}}
 {{- end -}}

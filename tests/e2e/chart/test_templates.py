@@ -2,6 +2,7 @@
 
 import argparse
 import re
+import shlex
 import shutil
 from pathlib import Path
 from typing import Any
@@ -358,3 +359,12 @@ async def test_heapster_gets_access_to_one_service(helm: Helm) -> None:
     check_flags(manifests)
     [rule] = find([item for item in manifests if item["metadata"]["name"].endswith("-heapster")], "Role")["rules"]
     assert (rule["resources"], rule["resourceNames"]) == (["services/proxy"], ["http:heapster:"])
+
+
+async def test_error_without_a_release_prints_settings_that_render(helm: Helm) -> None:
+    with pytest.raises(HelmError, match="these settings were removed") as error:
+        await helm.template({"kubeApiQps": 5})
+
+    settings = str(error.value).partition("the same effect: ")[2].splitlines()[0]
+
+    assert "--kube-api-qps=5" in str(await helm.template({}, *shlex.split(settings)))

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from controller.util.version import __version__
 from tests.e2e.chart.releases import Helm, HelmError, controller_flags, list_release_objects
 from tests.support.chart import CHART
 from tests.support.cluster.control_plane import ControlPlane
@@ -119,6 +120,19 @@ async def test_command_in_the_error_completes_the_upgrade(
     options = parse_options(*await read_flags(control_plane, namespace))
     assert options.sources.chains == {"custom": ("heapster",), "external": ("api",)}
     assert options.context == "it's, $(kept)"
+    await helm.run("uninstall", RELEASE, "--namespace", namespace, "--no-hooks")
+
+
+async def test_command_in_the_error_keeps_the_new_image(helm: Helm, namespace: str) -> None:
+    image = {"registry": "old.example", "tag": "old", "digest": f"sha256:{'a' * 64}"}
+    await install_old_release(helm, namespace, {"image": image, "kubeApiQps": 5}, "0.5.0")
+    with pytest.raises(HelmError, match="leaves out your other changes") as error:
+        await helm.apply("upgrade", RELEASE, namespace, {"image": {"registry": "new.example"}, "kubeApiQps": 5})
+
+    await run_printed_command(helm, error.value)
+
+    manifest = await helm.run("get", "manifest", RELEASE, "--namespace", namespace)
+    assert f'image: "new.example/hpa-controller:{__version__}"' in manifest
     await helm.run("uninstall", RELEASE, "--namespace", namespace, "--no-hooks")
 
 
