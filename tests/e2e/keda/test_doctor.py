@@ -146,7 +146,7 @@ async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Clu
 @pytest.mark.parametrize(
     ("name", "code", "evidence"),
     [
-        ("invalid", "prometheus-invalid-query", "parse error"),
+        ("invalid", "prometheus-invalid-query", "unclosed left parenthesis"),
         ("empty", "prometheus-no-data", "mial"),
         ("wrong-job", "prometheus-no-data", "old"),
         ("no-series", "prometheus-no-data", "backlog_total_jobs"),
