@@ -144,7 +144,7 @@ image-check: $(VENV)/.development e2e-tools ## Test the Dockerfile without a con
 	$(BIN)/python -m pytest tests/e2e/image
 
 # Separate targets, so that each can run alone, and `make -k` runs the rest after a failure.
-E2E_LONG_PARTS := e2e-faults e2e-soak e2e-isolation e2e-slow
+E2E_LONG_PARTS := e2e-faults e2e-soak e2e-isolation e2e-keda e2e-layouts e2e-slow
 .PHONY: e2e-long $(E2E_LONG_PARTS)
 e2e-long: $(E2E_LONG_PARTS) ## Run the fault injection, soak, isolation and KEDA tests (about two hours; needs Go)
 
@@ -160,9 +160,14 @@ e2e-soak:
 e2e-isolation:
 	$(BIN)/python -m tests.e2e.isolation $(ISOLATION)
 
-e2e-slow:
+e2e-keda:
 	$(BIN)/python -m tests.support.cluster.build keda-operator keda-metrics-apiserver
-	ALL_SETUPS=1 $(BIN)/python -m pytest tests/e2e/prometheus/test_events.py tests/e2e/keda tests/e2e/long
+	$(BIN)/python -m pytest tests/e2e/keda
+
+e2e-layouts:
+	ALL_SETUPS=1 $(BIN)/python -m pytest tests/e2e/prometheus/test_events.py tests/e2e/long
+
+e2e-slow:
 	$(BIN)/python -m pytest $(E2E_PARALLEL) $(E2E_PATHS) -m slow
 
 .PHONY: side-by-side

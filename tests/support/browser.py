@@ -10,7 +10,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from playwright.async_api import Browser, async_playwright
+from playwright.async_api import Browser, Error, async_playwright
+
+from tests.support.cluster.programs import ProgramError
 
 
 def find_chromium() -> str | None:
@@ -34,9 +36,15 @@ def install_chromium() -> None:
 
 @asynccontextmanager
 async def launch_browser() -> AsyncIterator[Browser]:
-    """Run headless Chromium during the block."""
+    """Run headless Chromium during the block. Raise ProgramError if it is missing."""
     async with async_playwright() as playwright:
-        yield await playwright.chromium.launch(executable_path=find_chromium(), args=["--disable-gpu"])
+        try:
+            browser = await playwright.chromium.launch(executable_path=find_chromium(), args=["--disable-gpu"])
+        except Error as error:
+            if "Executable doesn't exist" not in error.message:
+                raise
+            raise ProgramError("Chromium is missing: run `make chromium`") from error
+        yield browser
 
 
 @asynccontextmanager

@@ -48,7 +48,7 @@ _SHOWN_LINES = 30
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command. Return 1 if a build or download fails."""
     summary = (__doc__ or "").split("\n", 1)[0]
-    parser = argparse.ArgumentParser(prog="python3.11 -m tests.support.cluster.build", description=summary)
+    parser = argparse.ArgumentParser(prog="python3 -m tests.support.cluster.build", description=summary)
     parser.add_argument("tool", nargs="*", help="tools to build (default: all except KEDA)")
     parser.add_argument("--list", action="store_true", help="show the state of the cache and exit")
     options = parser.parse_args(arguments)
@@ -193,7 +193,8 @@ def _require_go(tool: Tool) -> None:
     if shutil.which("go") is None:
         raise ProgramError(
             f"{tool.name}: Go {expected} or newer is needed to build it and `go` is not in PATH; "
-            f"install Go, or set LAB_BIN to a directory with {tool.name} {tool.version}"
+            f"run `micromamba create -n go -c conda-forge 'go>={expected}' && micromamba activate go`, "
+            f"or set LAB_BIN to a directory with {tool.name} {tool.version}"
         )
     response = subprocess.run(
         ["go", "env", "GOVERSION"],  # noqa: S607  # the user's Go

@@ -8,6 +8,8 @@ from pathlib import Path
 
 from tests.support.cluster.programs import ProgramError
 
+_INSTALL_MICROMAMBA = "bash <(curl -L https://micro.mamba.pm/install.sh)"
+
 
 def install_programs(package: str, paths: Mapping[str, Path], alternative: str) -> None:
     """Install a package with micromamba, and keep only some of its programs, which must be statically linked.
@@ -22,7 +24,9 @@ def install_programs(package: str, paths: Mapping[str, Path], alternative: str) 
     """
     micromamba = shutil.which("micromamba")
     if micromamba is None:
-        raise ProgramError(f"cannot install {package}: micromamba is not in PATH. Install it, or {alternative}")
+        raise ProgramError(
+            f"cannot install {package}: micromamba is not in PATH. Run `{_INSTALL_MICROMAMBA}`, or {alternative}"
+        )
     destination = next(iter(paths.values())).parent
     destination.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=destination) as directory:
