@@ -45,6 +45,9 @@ async def test_commands_lead_to_a_scaled_workload(
             sys.stdout.write(f"$ {script}\n{result.errors}{result.output}")  # The source of the README's outputs.
             return result.checked_output()
 
+        async def has_complete_data() -> bool:
+            return "for now" not in await run(f"{create} --dry-run 2>&1")
+
         async def has_scaled() -> bool:
             web = await plane.admin.get(DEPLOYMENT.path(NAMESPACE, "web"))
             return bool(web["status"].get("readyReplicas", 0) > 1)
@@ -60,9 +63,7 @@ async def test_commands_lead_to_a_scaled_workload(
             await run(check)
 
         # Unlike the reader's application, this one has just started.
-        await wait_until(
-            lambda: run(f"{create} --dry-run"), "samples", timeout_s=TIMEOUT_S, poll_s=5, ignoring=(AssertionError,)
-        )
+        await wait_until(has_complete_data, "samples", timeout_s=TIMEOUT_S, poll_s=10, ignoring=(AssertionError,))
         await run(create)
         await wait_until(has_scaled, "the scale-up", timeout_s=TIMEOUT_S, poll_s=1)
 
