@@ -6,6 +6,7 @@ from typing import Final
 import msgspec
 
 from controller.api import quantity
+from controller.api.limits import QUERIES_CHARACTERS_MAX
 from controller.api.parse_cache import cache_by_size
 from controller.util.text import printable
 
@@ -44,6 +45,8 @@ def parse_custom_targets(text: str) -> CustomTargets:
     if not text:
         return CustomTargets()
     reason = "FailedParseCustomMetricsAnnotation"
+    if len(text) > QUERIES_CHARACTERS_MAX:
+        return CustomTargets((), reason, f"annotation {TARGETS_KEY} is longer than {QUERIES_CHARACTERS_MAX} characters")
     try:
         items = msgspec.json.decode(text, type=_ItemList).items or []
         targets = tuple((item.name, quantity.milli(str(item.value))) for item in items)

@@ -9,6 +9,15 @@ from typing import Final
 SPEC_BYTES_MAX: Final = 64 * 1024
 """The size of the spec as compact JSON. It also bounds the names and selectors in the spec."""
 
+METADATA_BYTES_MAX: Final = 1536 * 1024
+"""The size of the metadata as JSON, without managedFields. Escapes can make it six times as large as in etcd."""
+
+STATUS_MANAGERS_MAX: Final = 100
+"""The managedFields entries for the status. Any user who may edit an HPA can add some."""
+
+STATUS_BYTES_MAX: Final = 3 * SPEC_BYTES_MAX
+"""The size of a status that is cached in full. Another controller copies names into it from a spec of any size."""
+
 METRICS_MAX: Final = 100
 """The entries of `spec.metrics`. Each entry can cost one query and one event per sync."""
 
@@ -61,7 +70,7 @@ ANNOTATION_CHARACTERS_MAX: Final = 4_096
 """The length of an extension's annotation."""
 
 QUERIES_CHARACTERS_MAX: Final = 32_000
-"""The length of the query annotation."""
+"""The length of the query annotation, and of the legacy annotation for custom metrics."""
 
 UNKNOWN_ANNOTATIONS_MAX: Final = 20
 """The number of unknown annotations that are reported. Further ones are ignored."""

@@ -10,8 +10,16 @@ MESSAGE_CHARACTERS_MAX: Final = 400
 _CONTROLS: Final = "\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069"
 _RAW_IN_JSON: Final = re.compile(f"[{_CONTROLS}]")
 _NOT_PRINTABLE: Final = re.compile(f"[\x00-\x1f{_CONTROLS}\ud800-\udfff]")
+_SHARED_CHARACTERS_MAX: Final = 512
+_get_shared: Final = lru_cache(maxsize=8_192)(str)
 
-intern: Final[Callable[[str], str]] = lru_cache(maxsize=8_192)(str) if sys.version_info[:2] == (3, 12) else sys.intern
+
+def _share_if_short(text: str) -> str:
+    """Skip long strings, because the cache would keep them after their objects are deleted."""
+    return text if len(text) > _SHARED_CHARACTERS_MAX else _get_shared(text)
+
+
+intern: Final[Callable[[str], str]] = _share_if_short if sys.version_info[:2] == (3, 12) else sys.intern
 """Return a shared copy of a string. Python 3.12 never frees the result of `sys.intern`."""
 
 

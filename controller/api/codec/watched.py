@@ -10,10 +10,14 @@ from controller.api.codec.errors import DecodeError
 from controller.api.codec.pods import decode_pod
 from controller.api.extensions import decode_extensions
 from controller.api.limits import (
+    EVENT_CHARACTERS_MAX,
     HPA_REQUIREMENTS_MAX,
     HPA_VALUES_MAX,
+    METADATA_BYTES_MAX,
     METRICS_MAX,
     POLICIES_MAX,
+    STATUS_BYTES_MAX,
+    STATUS_MANAGERS_MAX,
     LimitExceededError,
     check_spec_size,
 )
@@ -46,6 +50,14 @@ def decode_watched_autoscaler(
     """
     encoded = decode_autoscaler(body)
     identity = encoded.identity
+    if excess := _describe_oversized_metadata(encoded):
+        # A status write needs the whole metadata, so this HPA is treated like one that cannot be decoded.
+        version = identity.resource_version
+        rejected = HorizontalPodAutoscaler(
+            identity.namespace, identity.name, identity.uid, version, _EMPTY_SPEC, Status(), problem=excess
+        )
+        return rejected, version
+
     spec_text = bytes(encoded.spec)
     before = known(identity.key)
     same_spec = None
@@ -77,6 +89,17 @@ def decode_watched_autoscaler(
     return watched, identity.resource_version
 
 
+def _describe_oversized_metadata(encoded: EncodedAutoscaler) -> str:
+    """Return the limit that the metadata exceeds and the fix, or ""."""
+    if len(encoded.metadata) > METADATA_BYTES_MAX:
+        problem = f"the metadata has {len(encoded.metadata)} bytes, and the limit is {METADATA_BYTES_MAX}"
+        return f"{problem} - at `$.metadata`; shorten the annotations, labels or owner references"
+    if len(encoded.status_writes) > STATUS_MANAGERS_MAX:
+        problem = f"the status has {len(encoded.status_writes)} field managers, and the limit is {STATUS_MANAGERS_MAX}"
+        return f"{problem} - at `$.metadata.managedFields`; remove some entries"
+    return ""
+
+
 def _decode_within_limits(encoded: EncodedAutoscaler, same_spec: Spec | None) -> tuple[Spec, Status, ValueError | None]:
     """Decode the spec and status. A spec beyond a limit is dropped, so that no other component has to process it."""
     try:
@@ -85,12 +108,15 @@ def _decode_within_limits(encoded: EncodedAutoscaler, same_spec: Spec | None) ->
         _check_spec(spec)
     except LimitExceededError as error:
         spec, status = encoded.decode(_EMPTY_SPEC)
-        return spec, _limit_status(status), error
-    return spec, _limit_status(status), None
+        return spec, _limit_status(status, len(encoded.status)), error
+    return spec, _limit_status(status, len(encoded.status)), None
 
 
-def _limit_status(status: Status) -> Status:
+def _limit_status(status: Status, size_bytes: int) -> Status:
     """Drop current metrics that are beyond the limits. Another controller copies them from a spec of any size."""
+    if size_bytes > STATUS_BYTES_MAX:
+        shortened = (replace(item, message=item.message[:EVENT_CHARACTERS_MAX]) for item in status.conditions)
+        return replace(status, metrics=(), conditions=tuple(shortened))
     try:
         _check_length(status.metrics, METRICS_MAX, "status.currentMetrics")
         _check_selectors(entry.metric for entry in status.metrics if entry.metric is not None)
