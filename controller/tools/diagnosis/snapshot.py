@@ -259,6 +259,10 @@ class Review(msgspec.Struct):
     skipped: str = ""
     is_installed: bool = True
 
+    def skip(self, reason: str) -> None:
+        """Add the reason that one more metric was not reviewed."""
+        self.skipped = f"{self.skipped}; {reason}" if self.skipped else reason
+
 
 class Snapshot(msgspec.Struct, frozen=True):
     """The inputs of the rules about a set of HPAs. A rule receives the fields that its parameters name.

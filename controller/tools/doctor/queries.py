@@ -142,11 +142,11 @@ async def review_sync(
                     readings[index], result.replicas if isinstance(result, Proposal) else None
                 )
             elif isinstance(failure := readings[index], ReadFailure) and failure.origin == ANNOTATED:
-                review.skipped = f"the query for {name} was not sent: {failure.message}"
+                review.skip(f"the query for {name} was not sent: {failure.message}")
             elif isinstance(readings[index], ReadFailure) and not _has_status(hpa, metric):
                 await reviewer.review_unlisted()
         except (PromqlError, QueryError, SelectorError) as error:  # The query may use an extension of PromQL.
-            review.skipped = f"the query for {name} was not examined: {error}"
+            review.skip(f"the query for {name} was not examined: {error}")
     return review
 
 
@@ -374,7 +374,7 @@ class _MetricReviewer:
         for warning in dict.fromkeys(check.warnings):
             self._add(Code.PROMETHEUS_DOUBTFUL, f"{self._name}: {warning}", "", "advice")
         if check.skipped:
-            self._review.skipped = f"the series of {self._name} were not examined: {check.skipped[0]}"
+            self._review.skip(f"the series of {self._name} were not examined: {check.skipped[0]}")
         return check
 
     async def _review_fallback(self, subject: str, shape: QueryShape) -> None:
@@ -382,7 +382,7 @@ class _MetricReviewer:
         first = next((use for use in shape.uses if use.is_fallback), None)
         reads_other_load = first is not None and not first.counts_scrapes and not is_liveness(first.selector.name)
         if reads_other_load:
-            self._review.skipped = f"the series of {self._name} were not examined: only the part after `or` has any"
+            self._review.skip(f"the series of {self._name} were not examined: only the part after `or` has any")
             return
         use = shape.main_uses[0]
         cause = await self._explain_empty(shape)

@@ -20,7 +20,7 @@ from controller.tools.diagnosis import reports
 from controller.tools.diagnosis.ecosystem import find_origin, suggest_replicas_fix
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.rules import diagnose_hpa
-from controller.tools.diagnosis.snapshot import DecidedSync, Evidence, SelectedPod, Snapshot, Workload
+from controller.tools.diagnosis.snapshot import DecidedSync, Evidence, Review, SelectedPod, Snapshot, Workload
 from controller.tools.diagnosis.verdict import judge
 from controller.tools.shell import kubectl
 from controller.tools.summary import Row
@@ -292,3 +292,10 @@ def test_objects_of_any_shape_are_decoded(raw: Any) -> None:
     assert reports.find_replicas_writer(raw, ".spec.replicas") == ("", 0)
     assert reports.decode_event(raw).last_ns == 0
     assert reports.decode_autoscaler(raw, "VerticalPodAutoscaler", "web")[1].name == "web"
+
+
+def test_review_keeps_the_reason_for_every_skipped_query() -> None:
+    review = Review()
+    review.skip("first")
+    review.skip("second")
+    assert review.skipped == "first; second"
