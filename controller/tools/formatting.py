@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Collection, Sequence
-from contextlib import suppress
 from typing import Final
 
 from controller.api.observed import QueryTrace
@@ -16,7 +15,8 @@ from controller.api.spec import (
     UnknownMetric,
 )
 from controller.api.status import MetricStatus
-from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339
+from controller.tools.localtime import format_time
+from controller.util.timestamps import NANOSECONDS, Now
 
 _MILLI = 1000
 _KIBI = 1024
@@ -25,7 +25,6 @@ _PROMQL_PART = re.compile(r""""(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|`[^`]*`|(?:\s|
 
 _GO_SELECTOR = re.compile(r"\((?:nil|&LabelSelector\{.*?\})\)")
 _UNDATED_WAIT_MAX_NS: Final = 11 * 3600 * NANOSECONDS
-"""`localize` takes a time without a date to be within 12 hours."""
 
 
 def format_amount(milli: float, resource: str = "") -> str:
@@ -74,21 +73,10 @@ def format_duration(duration_ns: int) -> str:
     return " ".join(parts[:2]) or "0 s"
 
 
-def format_time(wall_ns: int) -> str:
-    """Format the UTC time of day, truncated to seconds, such as `14:03:10Z`."""
-    try:
-        return format_rfc3339(wall_ns)[11:]
-    except ValueError:
-        return "<time out of range>"
-
-
 def format_time_after(wall_ns: int, wait_ns: int) -> str:
-    """Format the UTC time after a wait, rounded up so that a prediction is never early. A distant time has its date."""
+    """Format the time after a wait, rounded up so that a prediction is never early. A distant time has its date."""
     end_ns = -(-(wall_ns + wait_ns) // NANOSECONDS) * NANOSECONDS
-    if wait_ns >= _UNDATED_WAIT_MAX_NS:
-        with suppress(ValueError):  # `format_time` reports it.
-            return format_rfc3339(end_ns)
-    return format_time(end_ns)
+    return format_time(end_ns, has_date=wait_ns >= _UNDATED_WAIT_MAX_NS)
 
 
 def to_wall_ns(monotonic_ns: int, now: Now) -> int:

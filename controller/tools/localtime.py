@@ -1,6 +1,10 @@
 """Times as users type and read them. Instants are Unix milliseconds, and a `zone` of None is the system's zone."""
 
+import os
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from typing import Final
 from zoneinfo import ZoneInfo
@@ -20,8 +24,9 @@ _TYPED: Final = re.compile(
     rf"(?:(?P<day>{_DAY})[ T])?(?P<minute>\d?\d:\d\d)(?P<second>:\d\d(?:\.\d+)?)?"
     r" ?(?:(?P<offset>Z|UTC|[+-]\d\d(?::?\d\d)?)|(?P<abbreviation>[A-Z]{3,5}))?"
 )
-_PRINTED: Final = re.compile(r"(?<![^ (])(\d{4}-\d\d-\d\dT)?\d\d:\d\d:\d\d(?:\.\d+)?Z")
 _EXAMPLES: Final = "14:02, yesterday 14:02, 2026-01-31 14:02, 2026-01-31T13:02:10Z, or a duration such as 90m"
+
+_reader_zone: Final[ContextVar[tzinfo | None]] = ContextVar("reader_zone", default=None)
 
 
 class Moment(msgspec.Struct, frozen=True):
@@ -101,26 +106,49 @@ def format_local(at_ms: int, zone: tzinfo | None = None, pattern: str = DATE_AND
         return "time out of range"
 
 
-def localize(text: str, near_ms: int, zone: tzinfo | None = None) -> str:
-    """Convert the UTC times in a sentence, which the controller writes without knowing the reader's zone.
+@contextmanager
+def use_zone(name: str) -> Iterator[None]:
+    """Write the times in sentences for a reader in this zone, or in RFC 3339 format if the name is empty.
 
-    A time without a date, such as `14:03:10Z`, is taken to be within 12 hours of `near_ms`.
+    Do not build text that several readers share within this context.
     """
+    token = _reader_zone.set(find_zone(name) if name else None)
+    try:
+        yield
+    finally:
+        _reader_zone.reset(token)
 
-    def convert(printed: re.Match[str]) -> str:
-        try:
-            at_ms = round(datetime.fromisoformat(("" if printed[1] else "1970-01-01T") + printed[0]).timestamp() * 1000)
-        except ValueError:
-            return printed[0]
-        if printed[1]:
-            return format_local(at_ms, zone)
-        return format_local(at_ms + round((near_ms - at_ms) / _DAY_MS) * _DAY_MS, zone, TIME_OF_DAY)
 
-    return _PRINTED.sub(convert, text)
+def format_time(wall_ns: int, *, has_date: bool = False) -> str:
+    """Format a time for a sentence, truncated to seconds: `14:03:10Z`, or `15:03:10` within `use_zone`."""
+    zone = _reader_zone.get()
+    if zone is None:
+        pattern = "%Y-%m-%dT%H:%M:%SZ" if has_date else "%H:%M:%SZ"
+    elif has_date:
+        pattern = DATE_AND_TIME
+    elif isinstance(zone, ZoneInfo):
+        pattern = TIME_OF_DAY
+    else:  # The reader's clock may have another offset at that time.
+        pattern = f"{TIME_OF_DAY}%z"
+    return format_local(wall_ns // 1_000_000, zone or UTC, pattern)
+
+
+def get_system_zone_name() -> str:
+    """Return the IANA name of the system's zone, or else its present UTC offset, such as `+0100`."""
+    setting = os.environ.get("TZ", "/etc/localtime").removeprefix(":")
+    name = os.path.realpath(setting).rpartition("/zoneinfo/")[2] if setting.startswith("/") else setting
+    now = datetime.now().astimezone()  # noqa: TID251 - the zone belongs to the real clock
+    zone = find_zone(name)
+    # A container may mount another zone's file over the target of the link.
+    if isinstance(zone, ZoneInfo) and now.astimezone(zone).utcoffset() == now.utcoffset():
+        return name
+    return "UTC" if now.tzname() == "UTC" else now.strftime("%z")
 
 
 def find_zone(name: str) -> tzinfo:
-    """Return the time zone with an IANA name, or UTC if there is no such zone."""
+    """Return the time zone with an IANA name or a UTC offset, or UTC if there is no such zone."""
+    with suppress(ValueError):
+        return datetime.strptime(name, "%z").tzinfo or UTC
     try:
         return ZoneInfo(name)
     except (KeyError, ValueError, OSError, TypeError, ImportError, RecursionError):  # Names become paths and modules.

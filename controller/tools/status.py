@@ -34,6 +34,7 @@ from controller.tools.summary import LIMITS, NS_PER_MS, HpaState, Limit, MetricV
 
 _UNDECIDED_PREFIX: Final = "the HPA was unable to compute the replica count: "
 """Upstream's wrapper around the error of a metric."""
+_ROOT_CAUSE_CHARACTERS_MAX: Final = 90
 _ROUNDING_MAX: Final = 0.000999
 """Just under a milli-unit, the precision of a value in the status."""
 _TARGET_REASONS: Final = ("InvalidSelector", "AmbiguousSelector", "LimitExceeded")
@@ -106,7 +107,15 @@ def summarize_status(
         not_written="",
         safeguards=hpa.safeguards,
         cause=error.removeprefix(_UNDECIDED_PREFIX) or hold,
+        root_cause=_unwrap_error(error.removeprefix(_UNDECIDED_PREFIX)),
     )
+
+
+def _unwrap_error(message: str) -> str:
+    """Drop the wrappers of a long error in a condition or an Event. By Go's convention, the cause comes last."""
+    while len(message) > _ROOT_CAUSE_CHARACTERS_MAX and ": " in message:
+        message = message.partition(": ")[2]
+    return message
 
 
 def list_extensions(status: Status) -> tuple[str, ...]:

@@ -30,6 +30,7 @@ from controller.api.observed import (
     ObjectReading,
     Pod,
     PodsReading,
+    ReadFailure,
     Reading,
     ResourceReading,
     Sample,
@@ -140,7 +141,7 @@ class HpaState(msgspec.Struct, frozen=True, gc=False):
         not_written: The reason that writes were blocked, or "".
         safeguards: The enabled safeguards, from the HPA's annotation or the controller's default.
         cause: The error without its wrappers, or else the reason that a hold blocks a scale-down, or "".
-        left_to_others: As in `Row`.
+        left_to_others, root_cause: As in `Row`.
     """
 
     at_ns: int
@@ -157,6 +158,7 @@ class HpaState(msgspec.Struct, frozen=True, gc=False):
     safeguards: tuple[str, ...] = ()
     cause: str = ""
     left_to_others: str = ""
+    root_cause: str = ""
 
 
 class Row(msgspec.Struct, frozen=True, rename="camel"):
@@ -165,7 +167,7 @@ class Row(msgspec.Struct, frozen=True, rename="camel"):
     `twin` is True if a second hpa-controller installation also scales this HPA. `cause` is the error of the first
     failed metric, without the wrappers that `error` has, or the reason that a hold blocks a scale-down.
     `left_to_others` is `shadow` or `foreign-writer` if hpa-controller does not scale the HPA. The row then comes from
-    the status.
+    the status. `root_cause` is the innermost error within `cause`, or "" if it is unknown.
     """
 
     namespace: str
@@ -190,6 +192,7 @@ class Row(msgspec.Struct, frozen=True, rename="camel"):
     max_replicas: int | None = None
     cause: str = ""
     left_to_others: str = ""
+    root_cause: str = ""
 
 
 class TopResponse(msgspec.Struct, frozen=True, rename="camel"):
@@ -247,6 +250,7 @@ def summarize(sync: SyncRecord, previous: HpaState | None = None) -> HpaState:
         data_age_s=ages_s[1] if ages_s else None,
         error=point.error,
         cause=find_error(decision, sync.write) if point.error else hold,
+        root_cause=_find_read_error(sync) if point.error else "",
         not_written=sync.blocked.reason if sync.blocked else "",
         safeguards=hpa.safeguards,
     )
@@ -474,6 +478,7 @@ def build_row(
             lag_s=round(max(summary.gap_s, since_s, period_s) - period_s, 1),
             error=summary.error,
             cause=summary.cause,
+            root_cause=summary.root_cause,
             not_written=summary.not_written,
             left_to_others=summary.left_to_others,
         )
@@ -518,6 +523,17 @@ def get_values_milli(reading: Reading, metric: MetricSpec) -> dict[str, int]:
     if isinstance(reading, ExternalReading) and reading.values_milli:
         return {"": sum(reading.values_milli)}
     return {pod: sample.value_milli for pod, sample in get_pod_samples(reading, metric).items()}
+
+
+def _find_read_error(sync: SyncRecord) -> str:
+    """Return the error of the metrics source behind the result of `find_error`, or "" if that has another cause."""
+    evaluation = sync.decision.evaluation
+    if evaluation is None or isinstance(sync.write, WriteFailed):
+        return ""
+    for result, reading in zip(evaluation.results, sync.observation.readings, strict=False):
+        if isinstance(result, MetricFailure):
+            return reading.message if isinstance(reading, ReadFailure) else ""
+    return ""
 
 
 def find_error(decision: Decision, write: Write | None) -> str:

@@ -11,9 +11,9 @@ from controller.algorithm.result import Decision, MetricFailure
 from controller.api.status import Condition
 from controller.tools.explain.report import describe_sync
 from controller.tools.formatting import strip_selector
-from controller.tools.localtime import localize
+from controller.tools.localtime import get_system_zone_name, use_zone
 from controller.tools.reasons import format_reasons
-from controller.tools.summary import NS_PER_MS, Row, build_row, summarize
+from controller.tools.summary import Row, build_row, summarize
 from lab.lab import LabEvent
 
 _EVENTS_MAX: Final = 200
@@ -132,9 +132,14 @@ def _to_view(sync: SyncRecord, period_s: float) -> SyncView:
         scaled_to=sync.result.scaled_to,
         deciding_metric=strip_selector(evaluation.name) if evaluation is not None else "",
         why=format_reasons(decision),
-        sentence=localize(describe_sync(sync), sync.now.wall_ns // NS_PER_MS),
+        sentence=_describe_locally(sync),
         brief=_format_brief(decision),
         conditions={item.type: item for item in sync.result.status.conditions},
         metrics=tuple(metrics),
         error=sync.result.error,
     )
+
+
+def _describe_locally(sync: SyncRecord) -> str:
+    with use_zone(get_system_zone_name()):
+        return describe_sync(sync)

@@ -19,5 +19,9 @@ def get_effect(pause: Pause | None, replicas: int, now: Now) -> Effect | None:
 
 def describe_pause(pause: Pause) -> str:
     """Describe the direction and the end of a pause."""
-    subject = "scaling" if pause.direction == "both" else f"scaling {pause.direction}"
-    return f"{subject} is paused until {pause.until or 'it is resumed'}"
+    return f"{describe_direction(pause)} until {pause.until or 'it is resumed'}"
+
+
+def describe_direction(pause: Pause) -> str:
+    """Describe a pause without its end."""
+    return "scaling is paused" if pause.direction == "both" else f"scaling {pause.direction} is paused"

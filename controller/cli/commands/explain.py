@@ -22,7 +22,6 @@ from controller.cli.flags import add_output_flag
 from controller.cli.output import (
     format_table,
     get_width,
-    is_verbatim,
     print_object,
     print_retry,
     print_styled,
@@ -47,7 +46,15 @@ from controller.tools.explain.response import (
     list_steps,
 )
 from controller.tools.formatting import format_promql, plural
-from controller.tools.localtime import TIME_OF_DAY, FutureTimeError, Moment, format_local, localize, parse_moment
+from controller.tools.localtime import (
+    TIME_OF_DAY,
+    FutureTimeError,
+    Moment,
+    format_local,
+    get_system_zone_name,
+    parse_moment,
+    use_zone,
+)
 from controller.tools.shell import format_commands, kubectl, mention
 from controller.util.flags import int_between
 from controller.util.text import printable
@@ -109,7 +116,7 @@ async def run(args: argparse.Namespace) -> int:
     from controller.tools.client.keda import add_scaled_object
     from controller.tools.client.request import get_json, poll
 
-    detail = f"&detail={DETAIL_SUMMARY}" if args.output == "text" else ""
+    detail = f"&detail={DETAIL_SUMMARY}&tz={quote(get_system_zone_name())}" if args.output == "text" else ""
     shown: tuple[str, str] | None = None
     moment: Moment | None = None
     permissions = ALL_PERMISSIONS
@@ -229,7 +236,7 @@ def render_explanation(
         yield from (Text(""), *_render_selected(response, history, moment, width, verbose=verbose))
     if verbose or not history.is_complete:
         notes = (*history.coverage, *response.notes) if verbose else history.coverage[:1]
-        yield from _wrap(["", *(f"note: {localize(note, moment.start_ms)}" for note in notes)], width, "yellow")
+        yield from _wrap(["", *(f"note: {note}" for note in notes)], width, "yellow")
 
 
 def _render_selected(
@@ -248,7 +255,9 @@ def _render_selected(
         yield from _render_sync(response, width, verbose=verbose)
         return
     yield Text.assemble((response.hpa, "bold"), f"  {format_local(selected.at_ms)}")
-    yield from _wrap([localize(selected.describe(), selected.last_ms)], width, _COLORS.get(selected.kind, ""))
+    with use_zone(get_system_zone_name()):
+        description = selected.describe()
+    yield from _wrap([description], width, _COLORS.get(selected.kind, ""))
     yield from _wrap([f"note: {selected.describe_origin()}"], width, "yellow")
 
 
@@ -258,7 +267,7 @@ def _render_table(entries: Sequence[HistoryEntry], width: int) -> Iterator[Text]
     rows: list[tuple[str, ...]] = [("TIME", "REPLICAS", "VALUE/TARGET", "LIMIT", "SYNCS", "NOTE")]
     for entry in entries:
         value = f"{entry.value} {entry.metric}" if has_several_metrics and entry.value else entry.value
-        note = " ".join(localize(f"Event: {entry.note}" if entry.is_event else entry.note, entry.last_ms).split())
+        note = " ".join((f"Event: {entry.note}" if entry.is_event else entry.note).split())
         cells = format_local(entry.at_ms, None, TIME_OF_DAY), _format_change(entry), value, entry.limit
         rows.append((*(printable(cell) or "-" for cell in cells), str(entry.count), printable(note)))
     header, *lines = format_table([row[:-1] for row in rows])
@@ -286,7 +295,7 @@ def _render_sync(response: ExplainResponse, width: int, *, verbose: bool) -> Ite
     at_ms = parse_rfc3339(sync.time) // 1_000_000
 
     def render(lines: Iterable[str], style: str = "") -> Iterator[Text]:
-        return _wrap((line if is_verbatim(line) else localize(line, at_ms) for line in lines), width, style)
+        return _wrap(lines, width, style)
 
     yield Text.assemble((response.hpa, "bold"), f"  {format_local(at_ms)}")
     yield from render([explained.summary if explained else sync.why], _choose_color(sync))
@@ -294,17 +303,14 @@ def _render_sync(response: ExplainResponse, width: int, *, verbose: bool) -> Ite
         yield from render((f"note: {note}" for note in response.notes), "yellow")
         return
 
-    diagnosis = list(_format_diagnosis(explained, response.hpa, verbose=verbose))
-    yield from render(diagnosis)
+    yield from render(_format_diagnosis(explained, response.hpa, verbose=verbose))
     if explained.not_written:
         yield from render(
             [f"not applied: {explained.not_written}; see {mention(kubectl('hpa', 'doctor', response.hpa))}"], "yellow"
         )
 
-    said = "\n".join((explained.summary, *diagnosis))
     for title, lines in _list_sections(explained, verbose=verbose):
-        # A metric's error may be the text of a finding, and an extension's message may be the headline.
-        if new := [line for line in lines if is_verbatim(f"  {line}") or not _is_repeated(line, said)]:
+        if new := [line for line in lines if line not in explained.stated_extensions]:
             yield from (Text(""), *render([title], "bold"), *render(f"  {line}" for line in new))
 
     notes = list(response.notes)
@@ -312,11 +318,6 @@ def _render_sync(response: ExplainResponse, width: int, *, verbose: bool) -> Ite
         notes += (*explained.notes, f"decided with the rules of Kubernetes {explained.kubernetes_version}")
     if notes:
         yield from render(["", *(f"note: {note}" for note in notes)], "yellow")
-
-
-def _is_repeated(line: str, said: str) -> bool:
-    _, colon, ending = line.rpartition(": ")
-    return bool(colon) and ending in said
 
 
 def _format_cause(cause: ReportedFinding) -> str:
@@ -330,12 +331,12 @@ def _format_diagnosis(explained: Explanation, key: str, *, verbose: bool) -> Ite
     """Yield each cause that the headline does not name, its fix, and the error unless a cause explains it."""
     causes = explained.causes
     for cause in causes:
-        if cause.text not in explained.summary:
+        if cause.text != explained.reason:
             yield from ("", _format_cause(cause))
         yield from (f"  {line}" for line in cause.format_fix(key))
 
     is_diagnosed = any(cause.severity == "problem" and cause.link != "response" for cause in causes)
-    if not explained.error or is_diagnosed or explained.error in explained.summary:
+    if not explained.error or is_diagnosed or explained.error == explained.reason:
         return
     if not verbose or not any(metric.error for metric in explained.metrics):
         yield from ("", f"error: {explained.error}")

@@ -48,7 +48,7 @@ _SHRINK_STEPS: Final = (
 """The order in which a narrow terminal reduces columns, and to which width. A width of 0 hides the column."""
 
 _NOTE_LINES_MAX: Final = 3
-_ERROR_COLUMNS_MAX: Final = 90
+_ERROR_COLUMNS_MAX: Final = 160
 
 _MINUTE: Final = 60
 _HOUR: Final = 60 * _MINUTE
@@ -268,16 +268,9 @@ def format_age(seconds: float | None) -> str:
     return f"{int(seconds)}s"
 
 
-def _shorten_error(error: str) -> str:
-    """Drop the wrappers of a long error, such as `failed to get cpu utilization: `. Its cause comes last."""
-    while len(error) > _ERROR_COLUMNS_MAX and ": " in error:
-        error = error.partition(": ")[2]
-    return _truncate(error, _ERROR_COLUMNS_MAX)
-
-
 def _format_note(row: Row, *, wide: bool) -> str:
     cause = row.cause or row.error
-    notes = [cause if wide else _shorten_error(cause)] if cause else []
+    notes = [cause if wide else _truncate(row.root_cause or cause, _ERROR_COLUMNS_MAX)] if cause else []
     if row.limited_by == "hold" and not row.error:
         notes = [cause if wide else "incomplete data", "if this lasts, run doctor"]
     if row.twin:

@@ -22,6 +22,7 @@ from controller.tools.introspection.observers.sync_log import SyncLog
 from controller.tools.introspection.reports import LocalHpa, build_status_report, describe_drift
 from controller.tools.introspection.routes.common import Availability
 from controller.tools.introspection.routes.top import filter_by_labels
+from controller.tools.localtime import use_zone
 from controller.tools.status import drop_extension_conditions
 from controller.tools.summary import PATH as TOP_PATH
 from controller.tools.summary import TopResponse, build_rows
@@ -54,7 +55,9 @@ class LocalClient(ControllerClient):
         """Return the status and body for `/top` or `/explain`. Raises ApiError if the HPAs cannot be read."""
         if cached := self._responses.get(path):
             return cached
-        response = await self._respond(URL(path))
+        url = URL(path)
+        with use_zone(url.query.get("tz", "")):
+            response = await self._respond(url)
         status = HTTPStatus.NOT_FOUND if isinstance(response, ErrorResponse) else HTTPStatus.OK
         return self._responses.setdefault(path, (status, msgspec.json.encode(response)))
 

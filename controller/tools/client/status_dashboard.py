@@ -28,6 +28,7 @@ from controller.tools.explain.response import Explanation
 from controller.tools.explain.status import Facts, explain_status
 from controller.tools.introspection.history import HpaHistory
 from controller.tools.introspection.observers.sync_log import SyncLog
+from controller.tools.localtime import use_zone
 from controller.tools.summary import NS_PER_MS, TREND_SYNCS, HpaState
 from controller.util.clock import SystemClock
 
@@ -95,8 +96,10 @@ class StatusSource:
         events = await ClusterReader(self._local.client, hpa.namespace).read_events(hpa.name)
         history = HpaHistory(SyncLog(), key, *events)
         points = [facts.state.point for facts in self._past.get(key, ())]
-        detail = select_range(detail, points, history, query, SystemClock().now().wall_ns // NS_PER_MS)
-        if explanation := await self._explain(view, key, detail.selected_ms):
+        with use_zone(query.tz):
+            detail = select_range(detail, points, history, query, SystemClock().now().wall_ns // NS_PER_MS)
+            explanation = await self._explain(view, key, detail.selected_ms)
+        if explanation:
             return replace(detail, explanation=explanation, selected=None)
         return detail
 

@@ -12,6 +12,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from controller.tools.explain.response import EntryKind
 from controller.tools.summary import MetricValue, Point
 from controller.util.text import escape_controls, printable
 
@@ -20,9 +21,15 @@ class TimelineEvent(msgspec.Struct, frozen=True):
     """A marker at the sync that explains it. `replicas` is its vertical position."""
 
     at_ms: int
-    kind: Literal["up", "down", "rollout", "failure", "withheld", "steady", "external"]
-    text: str
+    kind: EntryKind | Literal["rollout"]
+    action: str
     replicas: int = 0
+    reason: str = ""
+
+    @property
+    def text(self) -> str:
+        """The action and any reason."""
+        return f"{self.action}: {self.reason}" if self.reason else self.action
 
 
 def find_events(points: Sequence[Point]) -> Iterator[TimelineEvent]:
@@ -37,7 +44,7 @@ def find_events(points: Sequence[Point]) -> Iterator[TimelineEvent]:
             yield TimelineEvent(point.at_ms, "rollout", "Rollout started")
         revisions = set(point.revisions) or revisions
         if point.error and not (previous and previous.error):
-            yield TimelineEvent(point.at_ms, "failure", f"Failed: {printable(point.error)}")
+            yield TimelineEvent(point.at_ms, "failure", "Failed", reason=printable(point.error))
         if point.scaled_to is not None:
             yield _build_rescale(point.at_ms, "Scaled", point.current or 0, point.scaled_to)
 

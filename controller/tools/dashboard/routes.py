@@ -26,9 +26,9 @@ from controller.tools.dashboard.model import (
     OverviewQuery,
     UnavailableError,
 )
-from controller.tools.explain.response import format_alternatives, list_steps
+from controller.tools.explain.response import Headline, HistoryEntry, Reason, format_alternatives, list_steps
 from controller.tools.formatting import format_duration
-from controller.tools.localtime import find_zone, format_local, localize
+from controller.tools.localtime import find_zone, format_local, use_zone
 from controller.tools.shell import format_commands, kubectl
 from controller.tools.summary import NS_PER_MS
 from controller.util.text import escape_controls, printable
@@ -91,7 +91,8 @@ async def _serve_page(template: str, read: _Reader, request: web.Request) -> web
         status, title = _ERRORS[type(error)]
         template = "error.html"
         context = {"title": title, "message": str(error), "data": {"controllers": ()}}
-    body = await asyncio.to_thread(_render_page, template, context)
+    with use_zone(_get_zone_name(request)):
+        body = await asyncio.to_thread(_render_page, template, context)
     return web.Response(status=status, body=body, content_type="text/html", headers={"Cache-Control": "no-store"})
 
 
@@ -126,16 +127,20 @@ def _list_events(detail: Detail) -> list[TimelineEvent]:
     points = [] if any(item.is_estimate for item in detail.controllers) else detail.points
     points_ms = {point.at_ms for point in points[1:]}
     events = [
-        # The summary is shortened first, so that a long Event cannot hide the remark about its origin.
-        TimelineEvent(
-            item.at_ms, item.kind, replace(item, summary=printable(item.summary)).describe(), item.scaled_to or 0
-        )
+        _build_event(item)
         for item in detail.entries
         if item.kind != "gap" and (item.kind != "external" or item.at_ms not in points_ms)
     ]
     known = {(event.at_ms, event.kind) for event in events}
     events += (event for event in find_events(points) if (event.at_ms, event.kind) not in known)
     return sorted(events, key=lambda event: event.at_ms)
+
+
+def _build_event(entry: HistoryEntry) -> TimelineEvent:
+    headline = entry.headline or Headline("Decision", Reason(entry.summary), "")  # Older controllers send no parts.
+    # The reason is shortened first, so that a long Event cannot hide the remark about its origin.
+    reason = replace(entry, summary=printable(f"{headline.reason}{headline.ending}")).describe()
+    return TimelineEvent(entry.at_ms, entry.kind, printable(headline.action), entry.scaled_to or 0, reason)
 
 
 def _draw_sparkline(counts: tuple[int, ...]) -> str:
@@ -165,7 +170,6 @@ _templates.globals.update(
 )
 _templates.filters.update(
     local=format_local,
-    localize=localize,
     sparkline=_draw_sparkline,
     duration=lambda ms: format_duration(max(0, round(ms, -3)) * NS_PER_MS),
 )

@@ -37,7 +37,7 @@ from controller.tools.introspection.observers.summaries import SummaryStore
 from controller.tools.introspection.observers.sync_log import CompressedSync, LoggedSync, SyncLog
 from controller.tools.introspection.reports import build_report, replay_for_diagnosis, summarize_foreign
 from controller.tools.introspection.routes.explain import replay_history
-from controller.tools.localtime import Moment, find_zone, format_local, parse_moment
+from controller.tools.localtime import Moment, find_zone, format_local, parse_moment, use_zone
 from controller.tools.summary import (
     NS_PER_MS,
     HpaState,
@@ -112,7 +112,7 @@ class Timeline:
     def __init__(self) -> None:
         self._points: list[Point] = []
         self._newest: Now | None = None
-        self._explained: tuple[int, Explanation | None] | None = None
+        self._explained: tuple[tuple[int, str], Explanation | None] | None = None
 
     def fill(self, detail: Detail, history: HpaHistory, query: DetailQuery, workload: Workload, now_ms: int) -> Detail:
         """Add the requested range and explanation to `detail`."""
@@ -123,7 +123,7 @@ class Timeline:
 
         # The target's present state and Events are no evidence for an earlier decision.
         is_latest = bool(self._points) and detail.selected_ms == self._points[-1].at_ms
-        if explanation := self._explain(history, detail.selected_ms, workload if is_latest else Workload()):
+        if explanation := self._explain(history, detail.selected_ms, query.tz, workload if is_latest else Workload()):
             return replace(detail, explanation=explanation, selected=None)
         return detail
 
@@ -137,14 +137,14 @@ class Timeline:
         self._newest = syncs[-1].decode().inputs.now if syncs else None
         self._points = (self._points + added[::-1])[-len(syncs) :] if syncs else []
 
-    def _explain(self, history: HpaHistory, at_ms: int, workload: Workload) -> Explanation | None:
-        if self._explained is None or self._explained[0] != at_ms:
+    def _explain(self, history: HpaHistory, at_ms: int, zone_name: str, workload: Workload) -> Explanation | None:
+        if self._explained is None or self._explained[0] != (at_ms, zone_name):
             if not (syncs := history.find_sync(at_ms)):
                 return None
             sync = syncs[-1].decode()
             earlier = replay_history(syncs[:-1][-LAST_MAX:])
             report = build_report(sync, detailed=False, search=True, workload=workload, earlier=earlier)
-            self._explained = at_ms, report.explained
+            self._explained = (at_ms, zone_name), report.explained
         return self._explained[1]
 
 
@@ -226,7 +226,8 @@ class LocalSource:
             workload = await self._get_workload(key, history.syncs[-1]) if history.syncs else Workload()
             timeline = self._timelines.setdefault(key, Timeline())
             now_ms = self.now().wall_ns // NS_PER_MS
-            return await asyncio.to_thread(timeline.fill, detail, history, query, workload, now_ms)
+            with use_zone(query.tz):
+                return await asyncio.to_thread(timeline.fill, detail, history, query, workload, now_ms)
 
     async def _get_index(self) -> HpaIndex:
         async with self._index_lock:

@@ -30,6 +30,8 @@ class Trait(Flag):
     """It inflates the recommendation, so a higher maxReplicas would make it worse."""
     QUOTES_TARGET = auto()
     """It quotes the target or its CRD, which the user can often read although the controller cannot."""
+    QUOTES_ERROR = auto()
+    """It quotes a raw error, which does not suit the headline of `explain`."""
     WITHOUT_SPEC = auto()
     """It depends only on `scaleTargetRef`, and therefore also applies to an invalid HPA."""
     NAMED_BY_SUBJECT = auto()
@@ -71,8 +73,8 @@ class Code(StrEnum):
         code.superseded_by = superseded_by
         return code
 
-    NOT_UNDERSTOOD = "not-understood", Fix.DECISION, "target"
-    LIMIT_EXCEEDED = "limit-exceeded", Fix.DECISION, "target"
+    NOT_UNDERSTOOD = "not-understood", Fix.DECISION, "target", Trait.QUOTES_ERROR
+    LIMIT_EXCEEDED = "limit-exceeded", Fix.DECISION, "target", Trait.QUOTES_ERROR
     SAME_TARGET = "same-target", Fix.DECISION, "target", Trait.WITHOUT_SPEC
     SELECTORS_OVERLAP = "selectors-overlap", Fix.DECISION, "target", Trait.WITHOUT_SPEC, "same-target"
     FOREIGN_PODS = "foreign-pods", Fix.DECISION, "target", Trait.INFLATES | Trait.WITHOUT_SPEC, "selectors-overlap"
@@ -87,28 +89,33 @@ class Code(StrEnum):
     API_UNAVAILABLE = "api-unavailable", Fix.DECISION, "metric", Trait.NEEDS_ADMINISTRATOR
     OBJECT_TARGET = "object-target", Fix.DECISION, "metric"
     RESOURCE_UNMEASURED = "resource-unmeasured", Fix.DECISION, "metric"
-    SELECTOR_INVALID = "selector-invalid", Fix.DECISION, "metric"
+    SELECTOR_INVALID = "selector-invalid", Fix.DECISION, "metric", Trait.QUOTES_ERROR
     DESCRIBED_OBJECT_GROUP = "described-object-group", Fix.DECISION, "metric"
-    QUERIES_UNREADABLE = "queries-unreadable", Fix.DECISION, "metric"
-    QUERY_REFUSED = "query-refused", Fix.DECISION, "metric"
+    QUERIES_UNREADABLE = "queries-unreadable", Fix.DECISION, "metric", Trait.QUOTES_ERROR
+    QUERY_REFUSED = "query-refused", Fix.DECISION, "metric", Trait.QUOTES_ERROR
     QUERY_UNUSED = "query-unused", Fix.DECISION, "metric"
     CONTAINER_MISSING = "container-missing", Fix.DECISION, "metric"
     REQUEST_MISSING = "request-missing", Fix.DECISION, "metric"
     REQUESTS_ZERO = "requests-zero", Fix.DECISION, "metric"
     INJECTED_CONTAINER = "injected-container", Fix.DECISION, "metric"
-    SCALED_OBJECT_FAILING = "scaled-object-failing", Fix.DECISION, "metric", Trait.QUOTES_TARGET
-    OTHER_ADAPTER = "other-adapter", Fix.DECISION, "metric"
+    SCALED_OBJECT_FAILING = "scaled-object-failing", Fix.DECISION, "metric", Trait.QUOTES_TARGET | Trait.QUOTES_ERROR
+    OTHER_ADAPTER = "other-adapter", Fix.DECISION, "metric", Trait.QUOTES_ERROR
     SAMPLES_MISSING = "samples-missing", Fix.DECISION, "metric"
     METRICS_OUTAGE = "metrics-outage", Fix.DECISION, "metric"
     PROMETHEUS_NO_RULE = "prometheus-no-rule", Fix.TESTED, "metric", Trait.NONE, "other-adapter"
     PROMETHEUS_NO_DATA = "prometheus-no-data", Fix.TESTED, "metric"
-    PROMETHEUS_INVALID_QUERY = "prometheus-invalid-query", Fix.DECISION, "metric"
-    PROMETHEUS_UNAVAILABLE = "prometheus-unavailable", Fix.DECISION, "metric", Trait.NEEDS_ADMINISTRATOR
+    PROMETHEUS_INVALID_QUERY = "prometheus-invalid-query", Fix.DECISION, "metric", Trait.QUOTES_ERROR
+    PROMETHEUS_UNAVAILABLE = (
+        "prometheus-unavailable",
+        Fix.DECISION,
+        "metric",
+        Trait.NEEDS_ADMINISTRATOR | Trait.QUOTES_ERROR,
+    )
     PROMETHEUS_TARGET_DOWN = "prometheus-target-down", Fix.DECISION, "metric"
     PROMETHEUS_NAN = "prometheus-nan", Fix.DECISION, "metric"
     DATA_INCOMPLETE = "data-incomplete", Fix.DECISION, "metric"
-    SCALING_INACTIVE = "scaling-inactive", Fix.DECISION, "metric"
-    METRIC_FAILING = "metric-failing", Fix.DECISION, "metric"
+    SCALING_INACTIVE = "scaling-inactive", Fix.DECISION, "metric", Trait.QUOTES_ERROR
+    METRIC_FAILING = "metric-failing", Fix.DECISION, "metric", Trait.QUOTES_ERROR
 
     METRICS_STALE = "metrics-stale", Fix.DECISION, "value", Trait.NEEDS_ADMINISTRATOR
     MEMORY_TINY = "memory-tiny", Fix.DECISION, "value", Trait.INFLATES

@@ -32,12 +32,12 @@ from controller.tools.formatting import (
     describe_source,
     format_amount,
     format_duration,
-    format_time,
     metric_name,
     plural,
     resource_name,
 )
 from controller.tools.holds import find_holds
+from controller.tools.localtime import format_time
 from controller.tools.summary import get_pod_samples, get_used_samples, get_values_milli
 from controller.util.timestamps import NANOSECONDS
 

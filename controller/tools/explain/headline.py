@@ -5,18 +5,23 @@ from collections.abc import Sequence
 from typing import Final
 
 from controller.algorithm.details import PerPodDetails, PodGroup, Rule
+from controller.algorithm.extensions.pause import describe_direction, describe_pause
 from controller.algorithm.record import SyncInputs
-from controller.algorithm.result import Decision, Path, Proposal, Write, WriteFailed
+from controller.algorithm.result import Decision, Effect, Path, Proposal, Write, WriteFailed
 from controller.api.conditions import SCALED_TO_ZERO
+from controller.api.extensions import Pause
 from controller.api.spec import Autoscaler
 from controller.api.status import Status
+from controller.tools.diagnosis.codes import Trait
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.explain.limits import describe_constraint
-from controller.tools.explain.response import MetricExplanation
+from controller.tools.explain.response import Headline, MetricExplanation, Reason
 from controller.tools.formatting import format_replicas, plural
 from controller.tools.holds import HELD
 from controller.tools.keda import is_keda_metric
+from controller.tools.localtime import use_zone
 from controller.tools.summary import find_binding_effect, find_deciding_metric, find_hold, find_limit
+from controller.util.timestamps import NANOSECONDS, parse_rfc3339
 
 _TOLERATED: Final = (Rule.WITHIN_TOLERANCE, Rule.FILLED_WITHIN_TOLERANCE)
 _LINES: Final = 2
@@ -32,7 +37,7 @@ def build_headline(
     *,
     is_blocked: bool,
     causes: Sequence[Finding] = (),
-) -> str:
+) -> Headline:
     """Return `ACTION: REASON.` in at most two lines. If a sync could not decide, a diagnosed cause is the reason."""
     diagnosed = list_diagnosed_reasons(causes) if decision.desired is None else []
     action = _describe_action(decision, write, is_blocked=is_blocked)
@@ -40,18 +45,34 @@ def build_headline(
 
 
 def list_diagnosed_reasons(causes: Sequence[Finding]) -> list[str]:
-    """Return the text of the first cause, if it is a certain and short reason for a failed sync."""
+    """Return the text of the first cause, if it is a certain reason for a failed sync."""
     facts = (item for item in causes[:1] if item.severity == "problem" and not item.is_inferred)
-    return [item.text for item in facts if item.link in ("target", "metric") and ": " not in item.text]
+    return [
+        item.text for item in facts if item.link in ("target", "metric") and Trait.QUOTES_ERROR not in item.code.traits
+    ]
 
 
-def join_headline(action: str, reasons: Sequence[str]) -> str:
+def join_headline(action: str, reasons: Sequence[Reason | str]) -> Headline:
     """Join the action with the first wording of the reason that fits into two lines."""
-    for reason in reasons:
-        headline = f"{action}: {reason}."
-        if len(textwrap.wrap(headline, _COLUMNS, break_on_hyphens=False)) <= _LINES:
-            return headline
-    return f"{action}: {reasons[-1][: _COLUMNS - 2]}…"
+    with use_zone(""):  # Every reader gets the wording that the history has stored.
+        for reason in reasons:
+            headline = Headline(action, Reason(reason) if isinstance(reason, str) else reason)
+            if len(textwrap.wrap(str(headline), _COLUMNS, break_on_hyphens=False)) <= _LINES:
+                return headline
+        return Headline(action, Reason(str(reasons[-1])[: _COLUMNS - 2]), "…")
+
+
+def explain_pause(pause: Pause) -> Reason:
+    """Return the direction and the end of a pause."""
+    if pause.until is None:
+        return Reason(describe_pause(pause))
+    return Reason(describe_direction(pause), parse_rfc3339(pause.until) // NANOSECONDS, has_date=True)
+
+
+def explain_effect(hpa: Autoscaler, effect: Effect) -> Reason:
+    """Return what an active extension does."""
+    pause = hpa.spec.extensions.pause
+    return explain_pause(pause) if pause and effect.name == "pause" else Reason(effect.message)
 
 
 def count_extra_pods(inputs: SyncInputs, decision: Decision) -> int:
@@ -83,13 +104,13 @@ def _describe_action(decision: Decision, write: Write | None, *, is_blocked: boo
     return f"Scaled {change}"
 
 
-def _list_reasons(inputs: SyncInputs, decision: Decision, metrics: Sequence[MetricExplanation]) -> list[str]:
+def _list_reasons(inputs: SyncInputs, decision: Decision, metrics: Sequence[MetricExplanation]) -> list[Reason | str]:
     """Return wordings of the reason, the most detailed first."""
     limit = find_limit(inputs.autoscaler, decision)
     if limit == "paused" and decision.path is Path.METRICS:
-        return [effect.message for effect in decision.effects if effect.name == "pause"]
+        return [explain_effect(inputs.autoscaler, effect) for effect in decision.effects if effect.name == "pause"]
     if (effect := find_binding_effect(decision)) is not None:
-        return [effect.message, f"the {effect.name} extension decided"]
+        return [explain_effect(inputs.autoscaler, effect), f"the {effect.name} extension decided"]
 
     failed = [metric.name for metric in metrics if metric.error]
     if limit == "hold" and not failed:
@@ -114,15 +135,15 @@ def _list_reasons(inputs: SyncInputs, decision: Decision, metrics: Sequence[Metr
         # Within tolerance, Object and External AverageValue targets recommend status.replicas, not spec.replicas.
         same = metric.replicas == decision.replicas
         outcome = ", which is within tolerance" + ("" if same else f" for status.replicas {metric.replicas}")
-    if constraint:
-        outcome = f" and needs {metric.replicas}, but {constraint}"
+    if constraint.text:
+        outcome = f" and needs {metric.replicas}, but {constraint.text}"
 
     value = f"{metric.current} (target {metric.target}){_describe_assumed(metric)}"
     average = "average " if metric.pods_used is not None and metric.type != "Pods" else ""
     return [
-        f"{average}{metric.name} is {value}{outcome}",
-        f"the metric is {value}{outcome}",
-        constraint or outcome.lstrip(", "),
+        Reason(f"{average}{metric.name} is {value}{outcome}", constraint.until_s),
+        Reason(f"the metric is {value}{outcome}", constraint.until_s),
+        constraint if constraint.text else f"the recommendation is {metric.replicas}",
     ]
 
 

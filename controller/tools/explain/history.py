@@ -7,10 +7,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from controller.api.events import ABOVE_MAX, COMBINED_PREFIX, PostedEvent
-from controller.tools.explain.response import EntryKind, HistoryEntry
+from controller.tools.explain.response import EntryKind, Headline, HistoryEntry, Reason
 from controller.tools.formatting import strip_selector
-from controller.tools.localtime import Moment
-from controller.util.timestamps import format_rfc3339, format_rfc3339_ms
+from controller.tools.localtime import Moment, format_time
+from controller.util.timestamps import format_rfc3339_ms
 
 _RESCALE: Final = re.compile(r"New size: ([0-9]{1,10}); reason: ?(.*)")
 CONTEXT_MS: Final = 5 * 60_000
@@ -40,21 +40,28 @@ def _convert_event(event: PostedEvent) -> Iterator[HistoryEntry]:
     rescale = _RESCALE.fullmatch(message) if event.reason == "SuccessfulRescale" else None
     if rescale is None:
         if event.type == "Warning":
-            text = f"{event.reason}: {message}"
-            yield HistoryEntry(first, "failure", text, is_event=True, count=event.count, last_time=last, note=text)
+            headline = Headline(event.reason, Reason(message), "")
+            text = str(headline)
+            yield HistoryEntry(
+                first, "failure", text, is_event=True, count=event.count, last_time=last, note=text, headline=headline
+            )
         return
     size = int(rescale[1])
     reason = strip_selector(rescale[2]) or "the Event gives no reason"
     # The reason is the only hint at the direction. Stabilization, which gives no reason, and replica floors scale up.
     kind: EntryKind = "down" if reason.endswith(("below target", ABOVE_MAX)) else "up"
-    entry = HistoryEntry(last, kind, f"Scaled to {size}: {reason}.", size, is_event=True, note=reason)
+    headline = Headline(f"Scaled to {size}", Reason(reason))
+    entry = HistoryEntry(last, kind, str(headline), size, is_event=True, note=reason, headline=headline)
     # A combined Event has only the message of its last occurrence.
     has_first = event.count > 1 and first != last and message == event.message
     if has_first:
         yield replace(entry, time=first)
     if (unknown := event.count - 1 - has_first) > 0:
-        note = f"The Event counts {unknown} more since {format_rfc3339(event.first_ns)}, without their times."
-        entry = replace(entry, summary=f"{entry.summary} {note}", note=f"{reason}. {note}")
+        note = (
+            f"The Event counts {unknown} more since {format_time(event.first_ns, has_date=True)}, without their times."
+        )
+        headline = replace(headline, ending=f". {note}")
+        entry = replace(entry, summary=str(headline), note=f"{reason}. {note}", headline=headline)
     yield entry
 
 
@@ -116,9 +123,11 @@ def describe_coverage(syncs_since_ms: int | None, logged: Sequence[HistoryEntry]
         "rescales back to": next((entry.at_ms for entry in logged if entry.scaled_to is not None), None),
         "failures back to": next((entry.at_ms for entry in logged if entry.kind == "failure"), None),
     }
-    parts = [] if syncs_since_ms is None else [f"its syncs since {format_rfc3339(syncs_since_ms * 1_000_000)}"]
+    parts = (
+        [] if syncs_since_ms is None else [f"its syncs since {format_time(syncs_since_ms * 1_000_000, has_date=True)}"]
+    )
     parts += [
-        f"its {name} {format_rfc3339(start_ms * 1_000_000)}"
+        f"its {name} {format_time(start_ms * 1_000_000, has_date=True)}"
         for name, start_ms in starts_ms.items()
         if start_ms is not None and (syncs_since_ms is None or start_ms < syncs_since_ms)
     ]

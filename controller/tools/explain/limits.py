@@ -9,7 +9,9 @@ from controller.algorithm.history import History, Recommendation, ScaleEvent
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Decision
 from controller.api.spec import Policy
-from controller.tools.formatting import format_duration, format_time, plural, to_wall_ns
+from controller.tools.explain.response import Reason
+from controller.tools.formatting import format_duration, plural, to_wall_ns
+from controller.tools.localtime import format_time
 from controller.tools.summary import find_disabled_direction, limited_by
 from controller.util.timestamps import NANOSECONDS
 
@@ -34,17 +36,17 @@ def explain_limits(inputs: SyncInputs, decision: Decision) -> tuple[str, ...]:
     return lines
 
 
-def describe_constraint(inputs: SyncInputs, decision: Decision) -> str:
-    """Return a clause about the last constraint that changed the recommended count, or "" if none did."""
+def describe_constraint(inputs: SyncInputs, decision: Decision) -> Reason:
+    """Return a clause about the last constraint that changed the recommended count. Its text is "" if none did."""
     hpa = inputs.autoscaler
     stabilization = decision.stabilization
     if decision.lifted_to_min:
-        return f"a start from zero goes to minReplicas {hpa.replicas_min}"
+        return Reason(f"a start from zero goes to minReplicas {hpa.replicas_min}")
     if direction := find_disabled_direction(hpa, decision):
-        return f"{direction}.selectPolicy is Disabled"
+        return Reason(f"{direction}.selectPolicy is Disabled")
     limit = limited_by(replace(decision, effects=()), hpa.replicas_min)
     if (window := decision.forbidden_window) is not None:
-        return f"the legacy algorithm forbids a scale-{window.direction} until {format_time(window.end_ns)}"
+        return Reason(f"the legacy algorithm forbids a scale-{window.direction}", window.end_ns // NANOSECONDS)
     if limit == "window" and stabilization is not None:
         up = stabilization.stabilized < stabilization.desired
         count = decision.limit.limited if decision.limit else stabilization.stabilized
@@ -53,18 +55,17 @@ def describe_constraint(inputs: SyncInputs, decision: Decision) -> str:
         if not up and count > (decision.replicas or 0):  # The window cannot keep a count that the target never had.
             earlier = f"it needed {stabilization.stabilized} within the last {format_duration(window_ns)}"
             bound = "the rate limit allows" if is_rate_limited else "maxReplicas is"
-            return earlier if count == stabilization.stabilized else f"{earlier}, and {bound} {count}"
+            return Reason(earlier if count == stabilization.stabilized else f"{earlier}, and {bound} {count}")
         # Of several equal recommendations, the newest expires last.
         entry = _find_newest(decision, lambda past: past <= count if up else past >= count)
-        until = "" if entry is None else f" until {format_time(to_wall_ns(entry.at_ns + window_ns, inputs.now))}"
+        until_s = None if entry is None else to_wall_ns(entry.at_ns + window_ns, inputs.now) // NANOSECONDS
         effect = "scale-up window allows only" if up else "scale-down window keeps"
-        return f"the {format_duration(window_ns)} {effect} {count}{until}"
+        return Reason(f"the {format_duration(window_ns)} {effect} {count}", until_s)
     if limit == "rate" and decision.limit is not None:
         side = "up" if decision.limit.limited < decision.limit.stabilized else "down"
-        return f"the scale-{side} rate limit allows only {decision.limit.limited}"
-    return {"max": f"maxReplicas is {hpa.spec.replicas_max}", "min": f"minReplicas is {hpa.replicas_min}"}.get(
-        limit, ""
-    )
+        return Reason(f"the scale-{side} rate limit allows only {decision.limit.limited}")
+    bounds = {"max": f"maxReplicas is {hpa.spec.replicas_max}", "min": f"minReplicas is {hpa.replicas_min}"}
+    return Reason(bounds.get(limit, ""))
 
 
 def _describe_forbidden_window(decision: Decision) -> str:

@@ -7,11 +7,11 @@ import msgspec
 
 from controller.algorithm.decision import conclude
 from controller.algorithm.record import BlockReason, SyncInputs, SyncRecord
-from controller.algorithm.result import Decision, SyncResult, Write, WriteFailed, Written
+from controller.algorithm.result import Decision, Effect, SyncResult, Write, WriteFailed, Written
 from controller.api.quantity import Quantity
 from controller.api.spec import Autoscaler, ContainerResourceMetric, MetricSpec, ResourceMetric, UnknownMetric
 from controller.tools.diagnosis.codes import Code
-from controller.tools.diagnosis.finding import ReportedFinding
+from controller.tools.diagnosis.finding import Finding, ReportedFinding
 from controller.tools.diagnosis.outcomes import HOW_TO_TELL, predict
 from controller.tools.diagnosis.rules import diagnose_hpa
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, DecidedSync, Evidence, Workload
@@ -23,7 +23,7 @@ from controller.tools.explain.changes import (
     SetTolerance,
     apply_changes,
 )
-from controller.tools.explain.headline import build_headline, count_extra_pods
+from controller.tools.explain.headline import build_headline, count_extra_pods, explain_effect
 from controller.tools.explain.limits import (
     explain_limits,
 )
@@ -32,8 +32,10 @@ from controller.tools.explain.response import (
     AlternativeExplanation,
     EntryKind,
     Explanation,
+    Headline,
     HistoryEntry,
     MetricExplanation,
+    Reason,
     RequestCounts,
 )
 from controller.tools.explain.search import Alternative, Alternatives, find_alternatives
@@ -91,8 +93,11 @@ def explain_sync(
         )
     if any(cause.code is Code.UTILIZATION_UNREACHABLE for cause in causes):
         alternatives = tuple(item for item in alternatives if not _needs_higher_usage(item, sync))
+    headline = build_headline(inputs, decision, metrics, write, is_blocked=bool(not_written), causes=causes)
     return Explanation(
-        summary=build_headline(inputs, decision, metrics, write, is_blocked=bool(not_written), causes=causes),
+        summary=str(headline),
+        reason=str(headline.reason),
+        stated_extensions=_list_stated_extensions(inputs.autoscaler, decision, headline, causes),
         error=_find_error(inputs, decision, write),
         causes=tuple(dict.fromkeys(map(ReportedFinding.from_finding, causes))),
         not_written=not_written,
@@ -159,10 +164,12 @@ def build_entry(
     kind = classify(decision, write)
     if kind == "failure" and not _find_error(inputs, decision, write):
         kind = "steady"
+    headline = build_headline(inputs, decision, metrics, write, is_blocked=blocked is not None)
     return HistoryEntry(
         time=format_rfc3339_ms(inputs.now.wall_ns),
         kind=kind,
-        summary=build_headline(inputs, decision, metrics, write, is_blocked=blocked is not None),
+        summary=str(headline),
+        headline=headline,
         scaled_to=decision.desired if isinstance(write, Written) else None,
         replicas=decision.replicas,
         desired=decision.desired,
@@ -261,9 +268,29 @@ def _to_camel_case(name: str) -> str:
     return first + "".join(map(str.capitalize, others))
 
 
-def describe_effects(decision: Decision) -> tuple[str, ...]:
+def _list_stated_extensions(
+    autoscaler: Autoscaler, decision: Decision, headline: Headline, causes: Sequence[Finding]
+) -> tuple[str, ...]:
+    """Return the lines of `explain_extensions` that the headline or a cause already states."""
+    reasons = {headline.reason, *(Reason(cause.text) for cause in causes)}
+    effects = [effect for effect in decision.effects if explain_effect(autoscaler, effect) in reasons]
+    stated = [_format_effect(autoscaler, effect) for effect in effects]
+    if any(cause.code is Code.INVALID_ANNOTATION for cause in causes):
+        stated += _list_ignored(autoscaler)
+    return tuple(stated)
+
+
+def _format_effect(autoscaler: Autoscaler, effect: Effect) -> str:
+    return f"{effect.name}: {explain_effect(autoscaler, effect)}"
+
+
+def _list_ignored(autoscaler: Autoscaler) -> list[str]:
+    return [f"ignoring {key}: {problem}" for key, problem in autoscaler.spec.extensions.problems]
+
+
+def describe_effects(autoscaler: Autoscaler, decision: Decision) -> tuple[str, ...]:
     """Return a clause for each active extension and one for the built-in controller, or nothing if none is active."""
-    clauses = tuple(f"{effect.name}: {effect.message}" for effect in decision.effects)
+    clauses = tuple(_format_effect(autoscaler, effect) for effect in decision.effects)
     # The legacy algorithm can skip metrics that the built-in controller reads, so the latter's decision is unknown.
     is_unknown = (
         decision.status_replicas is not None and decision.evaluation is None and decision.builtin_desired is None
@@ -281,5 +308,4 @@ def explain_extensions(autoscaler: Autoscaler, decision: Decision) -> tuple[str,
     enabled = [f"enabled safeguards: {', '.join(autoscaler.safeguards)}"] if autoscaler.safeguards else []
     if autoscaler.is_legacy:
         enabled.insert(0, "algorithm: legacy (Kubernetes 1.5), which ignores spec.behavior and the rollout safeguard")
-    ignored = [f"ignoring {key}: {problem}" for key, problem in autoscaler.spec.extensions.problems]
-    return (*enabled, *describe_effects(decision), *ignored)
+    return (*enabled, *describe_effects(autoscaler, decision), *_list_ignored(autoscaler))

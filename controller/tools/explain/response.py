@@ -9,8 +9,38 @@ from msgspec.structs import replace
 from controller.tools.diagnosis.finding import ReportedFinding
 from controller.tools.diagnosis.remedies import Permissions
 from controller.tools.formatting import format_promql
+from controller.tools.localtime import format_time
 from controller.tools.shell import Command
-from controller.util.timestamps import parse_rfc3339
+from controller.util.timestamps import NANOSECONDS, parse_rfc3339
+
+
+class Reason(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """A clause that explains a decision. Its end is a field, because each reader sees it in another time zone.
+
+    Attributes:
+        until_s: The Unix time until which the reason applies, or None.
+        has_date: Whether that time may be so distant that it needs a date.
+    """
+
+    text: str
+    until_s: int | None = msgspec.field(default=None, name="untilSeconds")
+    has_date: bool = False
+
+    def __str__(self) -> str:
+        if self.until_s is None:
+            return self.text
+        return f"{self.text} until {format_time(self.until_s * NANOSECONDS, has_date=self.has_date)}"
+
+
+class Headline(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The parts of a sentence of the form `ACTION: REASON`."""
+
+    action: str
+    reason: Reason
+    ending: str = "."
+
+    def __str__(self) -> str:
+        return f"{self.action}: {self.reason}{self.ending}"
 
 
 class PodExplanation(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -102,6 +132,7 @@ class Explanation(msgspec.Struct, frozen=True, rename="camel"):
 
     Attributes:
         summary: The decision and its reason, in one short sentence.
+        reason: The reason alone. It may equal `error` or the text of a cause.
         error: The error of the write, of the first failed metric or of the sync, or "".
         causes: The diagnosed causes and their fixes, most specific first.
         not_written: The reason writes were blocked, or "".
@@ -111,6 +142,7 @@ class Explanation(msgspec.Struct, frozen=True, rename="camel"):
         windows: The effect of stabilization windows, scaling policies and replica bounds.
         requests: The API requests that the sync needed.
         extensions: The enabled safeguards, the active extensions and the ignored annotations.
+        stated_extensions: The entries of `extensions` that the summary or a cause already states.
         notes: Limitations of this explanation.
         kubernetes_version: The release whose rules applied, such as `1.37`.
         is_from_status: Whether the facts come from the HPA's status instead of hpa-controller. `requests` is then zero,
@@ -130,6 +162,8 @@ class Explanation(msgspec.Struct, frozen=True, rename="camel"):
     kubernetes_version: str = ""
     error: str = ""
     is_from_status: bool = msgspec.field(default=False, name="fromStatus")
+    reason: str = ""
+    stated_extensions: tuple[str, ...] = ()
 
     def for_user(self, permissions: Permissions) -> "Explanation":
         """Prepare the fixes for printing, as `ReportedFinding.for_user` does."""
@@ -197,6 +231,7 @@ class HistoryEntry(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tr
         metric, value: The name of the deciding metric, and its value and target, such as `75%/60%`.
         limit: The constraint, as in `top`.
         note: The error, the deciding extension or another remark, or "".
+        headline: The parts of `summary`, or None.
     """
 
     time: str
@@ -212,6 +247,7 @@ class HistoryEntry(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tr
     value: str = ""
     limit: str = ""
     note: str = ""
+    headline: Headline | None = None
 
     @property
     def at_ms(self) -> int:
@@ -229,7 +265,7 @@ class HistoryEntry(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tr
         if self.count > 1:
             # Add the date if the run does not end within a few hours.
             is_long = self.last_ms - self.at_ms > _SHORT_RUN_MS
-            remarks.append(f"{self.count} times until {self.last_time if is_long else self.last_time[11:]}")
+            remarks.append(f"{self.count} times until {format_time(self.last_ms * 1_000_000, has_date=is_long)}")
         text = f"{self.summary} Error: {self.note}" if self.kind == "failure" and not self.is_event else self.summary
         return f"{text} ({', '.join(remarks)})" if remarks else text
 

@@ -9,8 +9,13 @@ from controller.api.spec import Autoscaler, metric_type
 from controller.api.status import Status
 from controller.tools.diagnosis.finding import Finding, ReportedFinding
 from controller.tools.diagnosis.metrics_apis import suggest_fix, suggest_query_fix
-from controller.tools.explain.headline import describe_paused_at_zero, join_headline, list_diagnosed_reasons
-from controller.tools.explain.response import Explanation, MetricExplanation, RequestCounts
+from controller.tools.explain.headline import (
+    describe_paused_at_zero,
+    explain_pause,
+    join_headline,
+    list_diagnosed_reasons,
+)
+from controller.tools.explain.response import Explanation, Headline, MetricExplanation, Reason, RequestCounts
 from controller.tools.formatting import format_replicas, metric_name
 from controller.tools.holds import HELD
 from controller.tools.status import can_follow, describe_active_pause
@@ -52,8 +57,10 @@ def explain_status(
         needed = None
         arithmetic = ()
 
+    headline = build_status_headline(facts, causes, needed)
     return Explanation(
-        summary=build_status_headline(facts, causes, needed),
+        summary=str(headline),
+        reason=str(headline.reason),
         error=facts.state.cause if facts.state.error else "",
         causes=tuple(dict.fromkeys(map(ReportedFinding.from_finding, causes))),
         not_written="",
@@ -68,10 +75,12 @@ def explain_status(
     )
 
 
-def build_status_headline(facts: Facts, causes: Sequence[Finding] = (), needed: int | None = None) -> str:
+def build_status_headline(facts: Facts, causes: Sequence[Finding] = (), needed: int | None = None) -> Headline:
     """Return `ACTION: REASON.`, like `build_headline`. `needed` is the recommendation, or None if it is unknown."""
     if facts.state.not_written == "frozen":
-        return "No decision: an administrator has frozen autoscaling, so the status is no longer updated."
+        return join_headline(
+            "No decision", ["an administrator has frozen autoscaling, so the status is no longer updated"]
+        )
 
     point = facts.state.point
     action = "No decision" if point.current is None else f"Kept {format_replicas(point.current)}"
@@ -92,14 +101,15 @@ def _contradicts_limit(facts: Facts, needed: int) -> bool:
     return not can_follow(reason, needed, facts.status.replicas_desired)
 
 
-def _list_reasons(facts: Facts, needed: int | None) -> list[str]:
+def _list_reasons(facts: Facts, needed: int | None) -> Sequence[Reason | str]:
     """Return wordings of the reason, the most detailed first."""
     state = facts.state
     match state.limited_by:
         case "paused" if not state.point.current:
             return [describe_paused_at_zero(facts.hpa, facts.status)]
         case "paused":
-            return [describe_active_pause(facts.hpa, facts.status)]
+            pause = facts.hpa.spec.extensions.pause
+            return [explain_pause(pause) if pause else describe_active_pause(facts.hpa, facts.status)]
         case "extension":
             return [*_list_extension_messages(facts.status)[:1], "an extension decided"]
         case "hold" if not state.error:

@@ -53,6 +53,13 @@ def test_note_is_the_metric_error_without_its_wrappers() -> None:
     assert line.plain.endswith(f"  {note}")
 
 
+@pytest.mark.parametrize("wide", [False, True])
+def test_only_wide_note_has_more_than_the_root_cause(*, wide: bool) -> None:
+    row = structs.replace(make_row(1, "failed", "wrapper: gone"), root_cause="gone")
+    [_, line] = render_table([row], 300, namespaced=True, wide=wide)
+    assert line.plain.endswith("  wrapper: gone" if wide else "  gone")
+
+
 def test_wide_table_marks_duplicate_controller() -> None:
     [_, line] = render_table([structs.replace(make_row(1), twin=True)], 200, namespaced=True)
     assert isinstance(line, Text)

@@ -9,7 +9,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from controller.tools.localtime import Moment, find_zone, format_local, localize, parse_moment
+from controller.tools.localtime import (
+    Moment,
+    find_zone,
+    format_local,
+    format_time,
+    get_system_zone_name,
+    parse_moment,
+    use_zone,
+)
 from controller.util.timestamps import parse_rfc3339
 
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -95,11 +103,24 @@ def test_printed_time_can_be_copied(zone: tzinfo | None, at: str) -> None:
     assert parse_moment(format_local(to_ms(at), zone), to_ms("12-01T12:00:00"), zone).start_ms == to_ms(at)
 
 
-def test_localize_uses_each_times_own_offset(zone: tzinfo | None) -> None:
-    text = 'until 01:02:00Z (9 at 00:57:00Z), 23:59:00Z, 2026-01-31T12:00:00.250Z, 99:00:00Z, {at="10:00:00Z"}'
-    assert localize(text, to_ms("03-29T00:58:00"), zone) == (
-        'until 03:02:00 (9 at 01:57:00), 00:59:00, 2026-01-31 13:00:00 CET, 99:00:00Z, {at="10:00:00Z"}'
-    )
+def test_format_time_uses_each_times_own_offset() -> None:
+    before_ns = to_ms("03-29T00:57:00") * 1_000_000
+    with use_zone("Europe/Berlin"):
+        assert format_time(to_ms("03-29T01:02:00") * 1_000_000) == "03:02:00"
+        assert format_time(before_ns) == "01:57:00"
+        assert format_time(before_ns, has_date=True) == "2026-03-29 01:57:00 CET"
+    assert format_time(before_ns) == "00:57:00Z"
+
+
+@pytest.mark.parametrize(("setting", "expected"), [("UTC", "00:00:00"), ("IST-5:30", "05:30:00+0530")])
+def test_system_zone_without_a_name_is_shown_as_an_offset(setting: str, expected: str) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", setting)
+        time.tzset()
+        name = get_system_zone_name()
+    time.tzset()
+    with use_zone(name):
+        assert format_time(0) == expected
 
 
 @pytest.mark.parametrize("name", ["", "Mars/Olympus", "../../etc/passwd", "Europe", "\0", "x" * 5000])

@@ -102,7 +102,7 @@ def test_status_tells_what_the_sync_did(
         facts = read_facts(sync)
         assert describe(facts.state) == describe(known)
         action = explain_sync(sync.inputs, sync.write, search=False).summary.partition(":")[0]
-        assert build_status_headline(facts).partition(":")[0] == action
+        assert build_status_headline(facts).action == action
         # A rescale overwrites the condition that names a window.
         if facts.state.limited_by != known.limited_by:
             assert (facts.state.limited_by, sync.write) == ("unknown", Written())
@@ -110,7 +110,7 @@ def test_status_tells_what_the_sync_did(
 
 def test_window_keeps_the_count() -> None:
     [sync] = run_syncs(b.hpa(BACKLOG, replicas_max=20), 12, [[b.series(2000)]])
-    assert build_status_headline(read_facts(sync), needed=2) == (
+    assert str(build_status_headline(read_facts(sync), needed=2)) == (
         "Kept 12 replicas: external backlog is 0.167 (target 1) and needs 2, but the scale-down window keeps 12."
     )
 
@@ -128,7 +128,7 @@ def test_estimate_is_left_out_if_it_contradicts_the_limit(needed: int, clause: s
 def test_pause_is_the_limit_at_any_load(demand: int) -> None:
     [sync] = run_syncs(b.annotate(b.hpa(BACKLOG, replicas_max=6), pause="{}"), 6, [[b.series(demand * 1000)]])
     explained = explain_sync(sync.inputs, None)
-    assert explained.summary == build_status_headline(read_facts(sync))
+    assert explained.summary == str(build_status_headline(read_facts(sync)))
     assert explained.summary == "Kept 6 replicas: scaling is paused until it is resumed."
     assert [(cause.code, cause.severity) for cause in explained.causes] == [("paused", "advice")]
     assert explained.causes[0].commands == (kubectl("hpa", "resume", "default/web"),)
@@ -147,7 +147,7 @@ def test_open_guard_is_not_shown_as_a_metric(demand: int) -> None:
 def test_closed_guard_is_not_shown_as_a_failure() -> None:
     *_, sync = run_syncs(b.hpa(BACKLOG, GUARD), 5, [[b.series(2000), CLOSED]] * 2)
     explained = explain_sync(sync.inputs, None)
-    assert explained.summary == build_status_headline(read_facts(sync)) == f"Kept 5 replicas: {BLOCKED}."
+    assert explained.summary == str(build_status_headline(read_facts(sync))) == f"Kept 5 replicas: {BLOCKED}."
     assert [(cause.code, cause.severity) for cause in explained.causes] == [("data-incomplete", "advice")]
     assert "removed" not in " ".join(format_alternatives(explained))
     for state in (summarize(sync), read_facts(sync).state):
@@ -164,7 +164,7 @@ POD_METRICS = (b.pods_metric(1000, name="backlog"), b.pods_metric(1000, name="ba
 def test_hold_is_shown_as_a_hold_and_not_as_load(metrics: tuple[MetricSpec, ...], readings: list[Reading]) -> None:
     *_, sync = run_syncs(b.hpa(*metrics), 2, [readings] * 7)
     explained = explain_sync(sync.inputs, None)
-    assert explained.summary == build_status_headline(read_facts(sync)) == f"Kept 2 replicas: {BLOCKED}."
+    assert explained.summary == str(build_status_headline(read_facts(sync))) == f"Kept 2 replicas: {BLOCKED}."
     assert [(cause.code, cause.remedy, cause.needs_review) for cause in explained.causes] == [
         ("data-incomplete", "", True)
     ]
@@ -185,7 +185,7 @@ def test_released_hold_of_an_idle_workload_shows_no_negative_count() -> None:
 def test_hold_does_not_hide_a_failing_metric() -> None:
     *_, sync = run_syncs(b.hpa(BACKLOG, HOLD), 3, [[ReadFailure("down"), HOLDING]] * 2)
     summary = explain_sync(sync.inputs, None).summary
-    assert summary == build_status_headline(read_facts(sync)) == "Kept 3 replicas: external backlog has no value."
+    assert summary == str(build_status_headline(read_facts(sync))) == "Kept 3 replicas: external backlog has no value."
 
 
 def test_closed_guard_triggers_the_fallback() -> None:

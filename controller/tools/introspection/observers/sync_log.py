@@ -15,6 +15,7 @@ from operator import itemgetter
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from controller.algorithm.decision import conclude
 from controller.algorithm.record import BlockReason, SyncInputs, SyncRecord
@@ -23,7 +24,7 @@ from controller.api.limits import LOGGED_PODS_BYTES_MAX
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Pod
 from controller.tools.explain.report import build_entry, classify
-from controller.tools.explain.response import HistoryEntry
+from controller.tools.explain.response import Headline, HistoryEntry, Reason
 from controller.tools.introspection.observers.archive import Archive, pack, unpack
 from controller.tools.summary import is_left_to_others
 from controller.util.text import intern
@@ -144,7 +145,7 @@ class SyncLog:
     def get_summaries(self, key: str) -> Iterator[HistoryEntry]:
         """Return the summaries of an HPA's notable syncs, unsorted. The iterator can be consumed in any thread."""
         encoded = chain.from_iterable(map(unpack, self._summaries.get_blocks(key)))
-        return (msgspec.msgpack.decode(data, type=HistoryEntry) for data in encoded)
+        return map(_decode_entry, encoded)
 
     def get_notable(self, key: str) -> Iterator[CompressedSync]:
         """Return the notable syncs whose inputs are still logged. The iterator can be consumed in any thread."""
@@ -188,7 +189,7 @@ class SyncLog:
         if self._track_outcome(key, sync):
             entry = build_entry(sync.inputs, sync.decision, sync.write, sync.blocked)
             series = key, entry.scaled_to is not None
-            self._summaries.append(series, msgspec.msgpack.encode(entry))
+            self._summaries.append(series, msgspec.msgpack.encode(replace(entry, summary="")))
             if data is not None:
                 self._inputs.append(series, data)
 
@@ -209,9 +210,9 @@ class SyncLog:
         if previous == current:
             return None
         note = "a person or another controller set the replicas"
-        summary = f"Scaled externally from {previous} to {current}: {note}."
+        headline = Headline(f"Scaled externally from {previous} to {current}", Reason(note))
         return HistoryEntry(
-            format_rfc3339_ms(now_ns), "external", summary, replicas=previous, desired=current, note=note
+            format_rfc3339_ms(now_ns), "external", "", replicas=previous, desired=current, note=note, headline=headline
         )
 
     def _track_outcome(self, key: str, sync: SyncRecord) -> bool:
@@ -224,6 +225,12 @@ class SyncLog:
 
     def _compress_pending(self) -> _Block:
         return _Block(tuple(key for key, _ in self._pending), pack([data for _, data in self._pending]))
+
+
+def _decode_entry(data: bytes) -> HistoryEntry:
+    """Decode an entry. Its summary is written only now, when the reader's time zone is known."""
+    entry = msgspec.msgpack.decode(data, type=HistoryEntry)
+    return replace(entry, summary=str(entry.headline)) if entry.headline else entry
 
 
 def _are_too_large(pods: tuple[Pod, ...]) -> bool:

@@ -26,6 +26,7 @@ from controller.tools.introspection.history import NO_CLUSTER, HistoryQuery, Hpa
 from controller.tools.introspection.observers.sync_log import CompressedSync, SyncLog
 from controller.tools.introspection.reports import build_report, list_source_notes
 from controller.tools.introspection.routes.common import Availability
+from controller.tools.localtime import use_zone
 from controller.util.flags import parse_int_in_range
 from controller.util.timestamps import Now
 from controller.util.version import __version__
@@ -45,7 +46,7 @@ def build_explain_route(
 ) -> Handler:
     """Build the handler. `?last=N` selects the latest N syncs; older ones are omitted once `bytes_max` is reached.
 
-    The parameters of `HistoryQuery` select past decisions instead.
+    The parameters of `HistoryQuery` select past decisions instead. `?tz=NAME` sets the zone of times in sentences.
 
     Replaying an HPA with many pods can take seconds, so it runs in a thread, one request at a time.
     `client` reads the pod template and pod owners for the diagnosis, and the Events for the history.
@@ -121,7 +122,11 @@ def build_explain_route(
                 )
             )
 
-    return handle
+    async def handle_in_zone(request: web.Request) -> web.StreamResponse:
+        with use_zone(request.query.get("tz", "")):
+            return await handle(request)
+
+    return handle_in_zone
 
 
 async def _serve_history(

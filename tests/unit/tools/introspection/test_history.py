@@ -15,6 +15,7 @@ from controller.tools.diagnosis.reports import decode_event
 from controller.tools.introspection.history import HistoryQuery, HpaHistory
 from controller.tools.introspection.observers.archive import Archive, unpack
 from controller.tools.introspection.observers.sync_log import SyncLog
+from controller.tools.localtime import use_zone
 from tests.support.builders import wall_ns
 from tests.support.introspection import make_hpa, make_sync
 
@@ -60,6 +61,19 @@ def test_summaries_outlive_inputs_and_own_failures() -> None:
     assert [entry.at_ms for entry in history.notable if entry.kind == "up"] == [to_ms(at_s) for at_s in range(20)]
     assert len(history.notable) < 400
     assert history.find_sync(to_ms(0)) == []
+
+
+def test_stored_summary_is_written_in_the_readers_zone() -> None:
+    low = make_sync(1, 15)
+    inputs = replace(low.inputs, history=History())
+    held = replace(low, history=inputs.history, decision=inputs.decide(), write=None)
+    log = make_log(make_failure(0), held)
+    for zone, until in (("", "12:05:15Z"), ("Asia/Tokyo", "21:05:15")):
+        with use_zone(zone):
+            report = HpaHistory(log, KEY, (), "").query(HistoryQuery(since=to_ms(1)), wall_ns(20))
+        [entry] = [entry for entry in report.entries if entry.kind == "steady"]
+        assert entry.summary.endswith(f" until {until}.")
+        assert entry.count == 1
 
 
 def test_only_changes_of_outcome_are_notable() -> None:
@@ -193,7 +207,7 @@ def test_events_add_only_what_log_lacks() -> None:
     ]
     history = HpaHistory(make_log(make_sync(HIGH)), KEY, events, "")
     failure, first, combined, logged = history.query(HistoryQuery(since=to_ms(-1000)), wall_ns()).entries
-    assert failure.describe() == "FailedGetScale: not found (from an Event, 7 times until 11:48:20.000Z)"
+    assert failure.describe() == "FailedGetScale: not found (from an Event, 7 times until 11:48:20Z)"
     assert (first.at_ms, first.summary) == (to_ms(-600), "Scaled to 5: external metric backlog above target.")
     assert (combined.at_ms, combined.scaled_to) == (to_ms(-300), 9)
     assert "3 more since 2026-01-31T11:45:00Z" in combined.summary
