@@ -248,7 +248,10 @@ def _read_limit(hpa: Autoscaler, status: Status, deciding: MetricValue | None, *
 
     needed = count_needed(hpa, status, deciding)
     extensions = list_extensions(status)
-    if "pause" in extensions and desired == current and is_held_by_pause(hpa.spec.extensions.pause, current, needed):
+    # At minReplicas a hold blocks nothing, but it still asks for the current count.
+    proposals = [count_needed(hpa, status, value) for value in _read_values(hpa, status) if value.value is not None]
+    highest = max([needed, *proposals])
+    if "pause" in extensions and desired == current and is_held_by_pause(hpa.spec.extensions.pause, current, highest):
         return "paused"
 
     limit = _read_conditions(hpa, status, needed)

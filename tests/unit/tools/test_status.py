@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
@@ -81,6 +81,7 @@ demands = st.integers(0, 15).map(lambda pods: b.series(pods * 1000)) | st.just(R
     replicas=st.integers(0, 12),
     readings=st.lists(st.tuples(demands, st.sampled_from((OPEN, OPEN, CLOSED))), min_size=1, max_size=12),
 )
+@example(bounds=(1, 4), behavior=None, pause="down", holds=(HOLD,), replicas=1, readings=[(b.series(0), CLOSED)])
 def test_status_tells_what_the_sync_did(
     *,
     bounds: tuple[int, int],
