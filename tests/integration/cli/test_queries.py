@@ -1,12 +1,15 @@
 """`explain`, `top` and `shadow` against the controller's routes."""
 
 import json
+import time
 from collections import Counter
 from unittest.mock import ANY
 
 import pytest
 import yaml
+from msgspec.structs import replace
 
+from controller.algorithm.history import History
 from controller.algorithm.record import BlockReason
 from controller.tools.localtime import TIME_OF_DAY, format_local
 from controller.tools.shadow import Difference, FieldDifference, Kind
@@ -37,6 +40,16 @@ def test_explain_shows_latest_sync_in_full(cluster: FakeCluster, controller: Fak
 )
 def test_explain_resolves_namespace(cluster: FakeCluster, arguments: list[str], context: str) -> None:
     assert run_cli("explain", *arguments, cluster.flag(context)).output.startswith("shop/web")
+
+
+def test_explain_writes_times_in_the_users_zone(cluster: FakeCluster, controller: FakeController) -> None:
+    controller.observe(replace(make_sync(1, 15), history=History(), write=None))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "IST-5:30")
+        time.tzset()
+        result = run_cli("explain", "shop/web", cluster.flag())
+    time.tzset()
+    assert "17:35:15+0530." in result.output
 
 
 def test_explain_yaml_equals_json(cluster: FakeCluster) -> None:

@@ -211,3 +211,10 @@ async def test_shards_are_merged_and_missing_shard_is_reported(tmp_path: Path) -
             whole = await load_fleet().get_overview(query)
             assert replace(merged, controllers=whole.controllers) == whole
             assert "some HPAs are missing" in merged.controllers[-1].notes[0]
+
+
+async def test_readers_in_different_zones_do_not_share_an_explanation() -> None:
+    async with serve(build_source(rising_and_falling()[:-1])) as http:
+        for zone, hour in (("Asia/Tokyo", 21), ("Europe/Berlin", 13)):
+            async with http.get(f"/hpa/{CPU.key}", params={"tz": zone}) as response:
+                assert f"expires at {hour}:" in await response.text()
