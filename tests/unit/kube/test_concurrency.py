@@ -173,3 +173,22 @@ def test_repaired_query_recovers_within_two_minutes(
         assert source.in_flight_max <= limits[0]
 
     run_in_loop_time(main)
+
+
+async def test_group_can_use_a_single_permit() -> None:
+    source = Source(ConcurrencyLimiter(1), hanging=0, group="rule")
+    assert await source.read(0)
+
+
+@pytest.mark.parametrize(("failure_s", "is_limited"), [(4.9, False), (5.1, True)])
+async def test_slow_failures_lose_the_regular_permits(failure_s: float, *, is_limited: bool) -> None:
+    source = Source(ConcurrencyLimiter(16), hanging=0)
+
+    async def fail(key: int) -> None:
+        async with source.limiter.permit(key):
+            await asyncio.sleep(failure_s)
+            raise ConnectionError
+
+    await asyncio.gather(*map(fail, range(12)), return_exceptions=True)
+    await asyncio.gather(*map(source.read, range(12)))
+    assert (source.in_flight_max < 12) == is_limited
