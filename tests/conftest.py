@@ -27,7 +27,20 @@ settings.load_profile("suite")
 
 _UNTRACED = tuple(
     Path(__file__).parent / name
-    for name in ("fuzz", "integration/cli", "integration/lab", "unit/cli", "unit/lab", "unit/tools")
+    for name in (
+        "fuzz",
+        "integration/cli",
+        "integration/lab",
+        "unit/cli",
+        "unit/lab",
+        "unit/tools",
+        # These simulate minutes or hours in virtual time.
+        "integration/metrics/test_budget.py",
+        "integration/metrics/test_isolation.py",
+        "unit/algorithm/extensions/test_closed_loop.py",
+        "unit/algorithm/test_upstream_recordings.py",
+        "unit/manager/test_isolation.py",
+    )
 )
 
 

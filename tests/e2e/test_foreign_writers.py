@@ -141,8 +141,7 @@ async def test_yields_to_foreign_writer_until_it_stops(
             assert (await ours.shadow_report())["leftToOthers"] == {f"{env.namespace}/{WORKER}": BUILTIN}
             # The informer detects the foreign writer. Only a later sync is withheld.
             await ours.wait_for_syncs(2)
-            explained = await ours.explain(f"{env.namespace}/{WORKER}")
-            assert explained["syncs"][-1]["withheld"]["reason"] == "foreign-writer"
+            assert [row["leftToOthers"] for row in await ours.rows()] == ["foreign-writer"]
 
             # hpa-controller must not write while the built-in controller is active.
             mark = plane.audit_log.position()

@@ -8,6 +8,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import pytest
 import yaml
 
 from tests.support.chart import CHART
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
     from tests.support.cluster.api_client import ApiClient
 
 KUBE_VERSION = "--kube-version=1.37.3"
+MOSTLY_HELM_4 = (pytest.param(3, marks=pytest.mark.slow), 4)
+"""The major versions for a fixture. In `make e2e`, Helm 3 runs only the upgrades and the README's commands."""
+
 _HOOK = "helm.sh/hook"
 _CANCELED_WATCH = re.compile(r'.*"Warning: watch ended with error".*context canceled.*')
 """Helm 4 sometimes logs this line when it stops its own watch of a hook. It is not a warning from the API server."""

@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from tests.e2e.chart.releases import Helm, HelmError, controller_flags, list_release_objects
+from tests.e2e.chart.releases import MOSTLY_HELM_4, Helm, HelmError, controller_flags, list_release_objects
 from tests.e2e.chart.value_sets import EVERYTHING, MINIMAL, SHADOW
 from tests.support.cluster.api_client import ApiError
-from tests.support.cluster.install_helm import VERSIONS
 from tests.support.cluster.namespaces import create_service_account
 
 if TYPE_CHECKING:
@@ -26,7 +25,7 @@ BASE_KINDS = {"Deployment", "Service", "ServiceAccount", "PodDisruptionBudget", 
 RBAC_KINDS = {"ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"}
 
 
-@pytest.fixture(params=VERSIONS, ids="helm{}".format)
+@pytest.fixture(params=MOSTLY_HELM_4, ids="helm{}".format)
 def helm(request: pytest.FixtureRequest, control_plane: ControlPlane, tmp_path: Path) -> Helm:
     return Helm(control_plane.admin_kubeconfig, tmp_path, request.param)
 

@@ -15,10 +15,9 @@ from controller.api.sharding import Shard
 from controller.manager.options import Options, add_flags, from_arguments
 from controller.metrics.prometheus.rules import parse_rules
 from tests.e2e.chart.doc_examples import Example, find_examples, parse_examples
-from tests.e2e.chart.releases import KUBE_VERSION, Helm, HelmError, controller_flags
+from tests.e2e.chart.releases import KUBE_VERSION, MOSTLY_HELM_4, Helm, HelmError, controller_flags
 from tests.e2e.chart.value_sets import EVERYTHING, MINIMAL, SHADOW
 from tests.support.chart import ALERTS, CHART, VALUES, schema_paths
-from tests.support.cluster.install_helm import VERSIONS
 
 Manifests = list[dict[str, Any]]
 EXAMPLES = find_examples()
@@ -37,7 +36,7 @@ PROMETHEUS = {
 }
 
 
-@pytest.fixture(scope="module", params=VERSIONS, ids="helm{}".format)
+@pytest.fixture(scope="module", params=MOSTLY_HELM_4, ids="helm{}".format)
 def helm(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Helm:
     home = tmp_path_factory.mktemp("helm")
     return Helm(home / "no-kubeconfig", home, request.param)

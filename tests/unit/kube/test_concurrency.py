@@ -177,7 +177,7 @@ def test_repaired_query_recovers_within_two_minutes(
 
 async def test_group_can_use_a_single_permit() -> None:
     source = Source(ConcurrencyLimiter(1), hanging=0, group="rule")
-    assert await source.read(0)
+    assert await asyncio.wait_for(source.read(0), PERIOD_S)
 
 
 @pytest.mark.parametrize(("failure_s", "is_limited"), [(4.9, False), (5.1, True)])
@@ -192,3 +192,13 @@ async def test_slow_failures_lose_the_regular_permits(failure_s: float, *, is_li
     await asyncio.gather(*map(fail, range(12)), return_exceptions=True)
     await asyncio.gather(*map(source.read, range(12)))
     assert (source.in_flight_max < 12) == is_limited
+
+
+async def test_slow_retry_that_succeeds_earns_two_more() -> None:
+    source = Source(ConcurrencyLimiter(16, timeout_s=1000), hanging=7)
+    await asyncio.gather(*map(source.read, range(7)))
+    source.hanging.clear()
+    source.latency_s = 400  # Longer than a shortened retry.
+    assert await source.read(0)
+    # One retry at a time gets the regular timeout in any case.
+    assert sum(await asyncio.gather(*map(source.read, range(1, 7)))) == 1 + 2
