@@ -47,17 +47,10 @@ async def roll_out(admin: ApiClient, path: str, annotations: Mapping[str, str | 
 
 
 @contextlib.asynccontextmanager
-async def run_kubelet(
-    plane: ControlPlane, forwards: Mapping[int, tuple[str, int]] | None = None
-) -> AsyncIterator[None]:
-    """Register `NODE`, and start and remove its pods until the context exits.
-
-    Args:
-        plane: A control plane without that node.
-        forwards: The local host and port that stand for a port of every pod. Other ports go to the pod's address.
-    """
+async def run_kubelet(plane: ControlPlane) -> AsyncIterator[None]:
+    """Register `NODE`, and start and remove its pods until the context exits. Ports are forwarded to `podIP`."""
     application = web.Application()
-    application.router.add_get("/portForward/{namespace}/{pod}", partial(_forward_port, plane.admin, forwards or {}))
+    application.router.add_get("/portForward/{namespace}/{pod}", partial(_forward_port, plane.admin))
     runner = web.AppRunner(application, shutdown_timeout=0.1)
     await runner.setup()
     serving = plane.files.authority.issue_server("kubelet", [])
@@ -148,9 +141,7 @@ async def _advance_pod(admin: ApiClient, pod: Mapping[str, Any]) -> None:
         await admin.patch(f"{path}/status", {"metadata": version, "status": status})
 
 
-async def _forward_port(
-    admin: ApiClient, forwards: Mapping[int, tuple[str, int]], request: web.Request
-) -> web.WebSocketResponse:
+async def _forward_port(admin: ApiClient, request: web.Request) -> web.WebSocketResponse:
     """Serve the `v4.channel.k8s.io` protocol. test_port_forward.py checks the client with the kubelet's real code."""
     socket = web.WebSocketResponse(protocols=["v4.channel.k8s.io"])
     await socket.prepare(request)
@@ -159,8 +150,7 @@ async def _forward_port(
         await socket.send_bytes(channel + port.to_bytes(2, "little"))
     pod = await admin.get("/api/v1/namespaces/{namespace}/pods/{pod}".format_map(request.match_info))
     try:
-        address = forwards.get(port) or (pod["status"]["podIP"], port)
-        reader, writer = await asyncio.open_connection(*address)
+        reader, writer = await asyncio.open_connection(pod["status"]["podIP"], port)
     except (KeyError, OSError):
         await socket.send_bytes(_ERROR_CHANNEL + f"error forwarding port {port}: connection refused".encode())
         return socket
