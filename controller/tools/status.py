@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from controller.algorithm.extensions.pause import describe_pause
 from controller.api import conditions
 from controller.api.events import PostedEvent
+from controller.api.holds import find_holds
 from controller.api.quantity import INT64_MAX, INT64_MIN, from_milli
 from controller.api.spec import (
     Autoscaler,
@@ -29,7 +30,7 @@ from controller.api.spec import (
 )
 from controller.api.status import Condition, MetricStatus, Status
 from controller.tools.formatting import metric_name, resource_name
-from controller.tools.holds import describe_hold, find_holds, have_only_holds_failed
+from controller.tools.holds import describe_hold, have_only_holds_failed
 from controller.tools.summary import LIMITS, NS_PER_MS, HpaState, Limit, MetricValue, Point, is_held_by_pause
 
 _UNDECIDED_PREFIX: Final = "the HPA was unable to compute the replica count: "

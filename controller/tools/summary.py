@@ -24,6 +24,7 @@ from controller.algorithm.result import (
     Written,
 )
 from controller.api.extensions import Pause
+from controller.api.holds import find_holds
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import (
     ExternalReading,
@@ -47,7 +48,7 @@ from controller.api.spec import (
 )
 from controller.tools.errors import describe_bug
 from controller.tools.formatting import format_amount, metric_name, resource_name
-from controller.tools.holds import describe_hold, find_holds, have_only_holds_failed
+from controller.tools.holds import describe_hold, have_only_holds_failed
 from controller.tools.keda import is_keda_metric
 from controller.util.timestamps import NANOSECONDS, format_rfc3339
 

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from controller.api import observed
 from controller.api.gates import GateError, find_closest_version, parse_gates
+from controller.api.holds import find_holds
 from controller.api.objects import HorizontalPodAutoscaler, WatchedPod
 from controller.api.observed import Observation, ReadFailure, Reading, Scale, ScaleFailure
 from controller.api.selector_index import SelectorIndex
@@ -29,7 +30,6 @@ from controller.tools.diagnosis.reader import ClusterReader
 from controller.tools.diagnosis.snapshot import Snapshot, Workload, get_target_key
 from controller.tools.errors import UsageError, describe_bug
 from controller.tools.formatting import metric_name
-from controller.tools.holds import find_holds
 from controller.tools.introspection.reports import LocalHpa, attempt_sync
 from controller.tools.status import drop_extension_conditions, find_entry, summarize_status
 from controller.tools.summary import HpaState

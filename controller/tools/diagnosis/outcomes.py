@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.replica_calculator.pods import get_ready_pods_count
+from controller.api.holds import find_holds
 from controller.api.observed import (
     ContainerUsage,
     ExternalReading,
@@ -36,7 +37,6 @@ from controller.api.spec import (
     has_value_target,
 )
 from controller.tools.formatting import format_replicas, resource_name
-from controller.tools.holds import find_holds
 from controller.tools.summary import get_values_milli
 
 HOW_TO_TELL: Final = "to see which applies, compare the value per pod before and after a rescale, or without traffic"

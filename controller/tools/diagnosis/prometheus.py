@@ -10,6 +10,7 @@ from controller.algorithm.record import SyncInputs
 from controller.algorithm.replica_calculator.pods import get_ready_pods_count
 from controller.algorithm.result import Proposal
 from controller.api.annotations import ANNOTATION, read_queries
+from controller.api.holds import find_holds
 from controller.api.observed import PodsReading, QueryTrace, ReadFailure, Reading, Sample, Scale
 from controller.api.selectors import LabelSelector
 from controller.api.spec import (
@@ -22,6 +23,7 @@ from controller.api.spec import (
     has_value_target,
 )
 from controller.api.status import Status
+from controller.metrics.new_pods import is_assumed
 from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.patterns import is_allowed_pattern
 from controller.metrics.prometheus.promql.queries import restrict_to_namespace
@@ -33,7 +35,7 @@ from controller.tools.diagnosis.reports import get_field
 from controller.tools.diagnosis.snapshot import UNKNOWN_WORKLOAD, DecidedSync, Review, Workload
 from controller.tools.diagnosis.spec import ANNOTATIONS_PATH
 from controller.tools.formatting import describe_source, format_promql, format_replicas, metric_name, resource_name
-from controller.tools.holds import find_holds, is_empty
+from controller.tools.holds import is_empty
 from controller.tools.query_shape import VALUE_ON_SUM, MetricSelector, QueryShape
 from controller.tools.shell import Command, kubectl
 from controller.tools.status import summarize_status
@@ -189,6 +191,8 @@ def check_readings(sync: DecidedSync) -> Iterator[Finding]:
         return
     holds = find_holds(sync.hpa.metrics)
     for index, reading in enumerate(sync.inputs.observation.readings[: len(sync.hpa.metrics)]):
+        if is_assumed(reading):
+            continue
         # An empty result is how a guard blocks a scale-down.
         has_failed = isinstance(reading, ReadFailure) and not is_empty(reading)
         if index not in holds or has_failed:

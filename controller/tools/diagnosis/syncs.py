@@ -12,6 +12,7 @@ from controller.algorithm.details import PerPodDetails, SingleValueDetails
 from controller.algorithm.replica_calculator.pods import list_containers_and_sidecars
 from controller.algorithm.result import Path, Proposal
 from controller.api.gates import RULES_SINCE
+from controller.api.holds import find_holds
 from controller.api.observed import Pod, PodRequests, QueryTrace, ResourceReading, Sample
 from controller.api.spec import (
     ContainerResourceMetric,
@@ -36,7 +37,6 @@ from controller.tools.formatting import (
     plural,
     resource_name,
 )
-from controller.tools.holds import find_holds
 from controller.tools.localtime import format_time
 from controller.tools.summary import get_pod_samples, get_used_samples, get_values_milli
 from controller.util.timestamps import NANOSECONDS

@@ -16,6 +16,7 @@ from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Proposal
 from controller.api import quantity
 from controller.api.annotations import get_queries
+from controller.api.holds import find_holds
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import ReadFailure, Reading
 from controller.api.selectors import SelectorError
@@ -28,6 +29,7 @@ from controller.api.spec import (
     has_value_target,
 )
 from controller.kube.rest.client import RestClient
+from controller.metrics.new_pods import cover_new_pods, is_assumed
 from controller.metrics.prometheus.configured import ConfiguredQueries
 from controller.metrics.prometheus.matchers import QueryError
 from controller.metrics.prometheus.promql.literals import PromqlError, PromqlSyntaxError
@@ -54,7 +56,6 @@ from controller.tools.doctor.holds import explain_hold
 from controller.tools.doctor.rules import explain_unlisted, find_rule, map_labels, review_usage
 from controller.tools.doctor.targets import TargetInspector
 from controller.tools.formatting import describe_source, format_names, format_replicas, metric_name, resource_name
-from controller.tools.holds import find_holds
 from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver.combination import list_parts
 from controller.tools.resolver.definition import get_window_min_s
@@ -107,7 +108,8 @@ async def read_metrics(inputs: ReviewInputs, hpa: HorizontalPodAutoscaler, workl
     """Read every metric of an HPA with the controller's clients."""
     runner = TrialRunner(inputs.resolver, inputs.client, workload)
     autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec)
-    return await runner.read(autoscaler, get_queries(hpa.metadata), configured=inputs.configured, rules=inputs.rules)
+    sync = await runner.read(autoscaler, get_queries(hpa.metadata), configured=inputs.configured, rules=inputs.rules)
+    return replace(sync, observation=cover_new_pods(autoscaler.metrics, sync.observation, sync.now.wall_ns))
 
 
 async def review_sync(
@@ -135,6 +137,8 @@ async def review_sync(
         try:
             if name in triggers:
                 await reviewer.review_trigger(triggers[name])
+            elif is_assumed(readings[index]):
+                review.skip(f"the query for {name} was not examined: the pods are too new to have a value")
             elif readings[index].queries:
                 review.observed += check_queries(sync, index)
                 result = evaluation.results[index] if evaluation else None

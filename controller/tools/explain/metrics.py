@@ -19,6 +19,7 @@ from controller.algorithm.details import (
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX, ieee_divide
 from controller.algorithm.result import Decision, MetricFailure, Proposal
+from controller.api.holds import find_holds
 from controller.api.observed import (
     ExternalReading,
     PodsReading,
@@ -28,6 +29,7 @@ from controller.api.observed import (
     ResourceReading,
 )
 from controller.api.spec import MetricSpec, Tolerance, metric_type
+from controller.metrics.new_pods import is_assumed
 from controller.tools.diagnosis.metrics_apis import suggest_fix
 from controller.tools.diagnosis.remedies import Remedy
 from controller.tools.explain.changes import format_level, get_level
@@ -40,7 +42,6 @@ from controller.tools.formatting import (
     metric_name,
     resource_name,
 )
-from controller.tools.holds import find_holds
 from controller.tools.summary import find_deciding_metric, sample_ages_s
 
 _NOT_READ: Final = ReadFailure("")
@@ -90,6 +91,8 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
         used, pods = _explain_pods(details.grouping, metric, details, left_out)
         common = replace(common, assumed=_format_adjusted(details.refilled, metric), pods_used=used, pods=pods)
         lines = _describe_per_pod(details, metric, evaluation.tolerance, target, result.replicas)
+        if is_assumed(reading):
+            lines = ("the pods are too new to have a value, so they count as 0 while the hold keeps the count",)
         ratio = details.usage.ratio
     else:
         lines = _describe_single_value(details, metric, evaluation.tolerance, result.replicas)

@@ -11,6 +11,7 @@ from controller.algorithm.extensions.delay import DELAY_MAX_NS
 from controller.algorithm.legacy.decision import DOWNSCALE_FORBIDDEN_WINDOW_NS, UPSCALE_FORBIDDEN_WINDOW_NS
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Decision, MetricFailure, Path, Proposal
+from controller.api.holds import find_holds
 from controller.api.spec import Tolerance, tolerances_for_hpa
 from controller.tools.diagnosis.prometheus import is_averaged_twice
 from controller.tools.explain.changes import (
@@ -31,7 +32,6 @@ from controller.tools.explain.changes import (
     store_recommendation,
 )
 from controller.tools.formatting import format_duration, format_replicas, format_time_after, metric_name, resource_name
-from controller.tools.holds import find_holds
 from controller.tools.keda import is_keda_metric
 from controller.tools.summary import find_disabled_direction
 from controller.util.timestamps import NANOSECONDS, parse_rfc3339

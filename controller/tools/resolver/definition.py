@@ -8,10 +8,10 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from controller.api.holds import GUARD_SUFFIX, HOLD_SUFFIX
 from controller.api.spec import Reference
 from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.promql.selectors import Matcher, format_matchers
-from controller.tools.holds import GUARD_SUFFIX, HOLD_SUFFIX
 from controller.tools.query_shape import QueryShape
 from controller.tools.resolver.combination import infer_target_type, is_sampled_load, list_queue_parts
 from controller.tools.resolver.model import (

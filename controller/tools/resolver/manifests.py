@@ -7,10 +7,10 @@ from typing import Any, Final
 import yaml
 
 from controller.api.annotations import ANNOTATION, get_queries
+from controller.api.holds import GUARD_SUFFIX, HOLD_SUFFIX, find_holds
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import ExternalMetric, ObjectMetric, PodsMetric, Settings
 from controller.tools.errors import CommandError
-from controller.tools.holds import GUARD_SUFFIX, HOLD_SUFFIX, find_holds
 from controller.tools.resolver.definition import format_reference
 from controller.tools.resolver.model import WorkloadFacts
 from controller.util.timestamps import NANOSECONDS
