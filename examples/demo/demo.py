@@ -89,7 +89,8 @@ def wait_until(check: Callable[[], object], timeout_s: float) -> bool:
 @contextlib.contextmanager
 def show_progress(describe: Callable[[], str]) -> Iterator[None]:
     """Print the elapsed time and the result of `describe` at intervals, until the block ends."""
-    done, started_s = threading.Event(), time.monotonic()
+    done = threading.Event()
+    started_s = time.monotonic()
 
     def report() -> None:
         while not done.wait(PROGRESS_S):
@@ -375,7 +376,8 @@ def create_hpa(cluster: Cluster, program: str, flags: list[str]) -> None:
 
 def run_demo(cluster: Cluster, args: argparse.Namespace, image: str, loader: list[str]) -> None:
     """Install the demo, wait for the first scale-up, and explain it. `loader` loads the image, unless it is empty."""
-    is_own_cluster, flags = args.command == "kind", [f"--context={cluster.context}"]
+    is_own_cluster = args.command == "kind"
+    flags = [f"--context={cluster.context}"]
     if not is_own_cluster:
         flags += [f"--lease-namespace={NAMESPACE}", f"--lease-name={NAMESPACE}"]
     if cluster.has_demo_namespace():
@@ -443,7 +445,8 @@ def check_kind(_: argparse.Namespace) -> None:
 
 def create_kind(args: argparse.Namespace) -> None:
     """Create or reuse a kind cluster without the built-in HPA controller, and run the demo in it."""
-    image, name = build_image(), args.kind_cluster
+    image = build_image()
+    name = args.kind_cluster
     if name in run("kind", "get", "clusters", is_quiet=True).split():
         announce(f'Reusing the kind cluster "{name}"')
     else:

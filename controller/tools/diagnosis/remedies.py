@@ -21,7 +21,7 @@ class Remedy(NamedTuple):
 
 
 class Permissions(msgspec.Struct, frozen=True):
-    """What a user may change.
+    """The permissions that decide which fixes a user can apply.
 
     Attributes:
         is_administrator: Whether the user may change the cluster's own components.
