@@ -121,7 +121,9 @@ def check_paused_at_zero(
     """Report a target that stays at zero replicas because the HPA did not scale it there."""
     scaled, active, able = map(status.condition, (SCALED_TO_ZERO, SCALING_ACTIVE, ABLE_TO_SCALE))
     # Before Kubernetes 1.36, the built-in controller stays active at zero without the ScaledToZero condition.
-    is_scaling = hpa.replicas_min == 0 and any(item is not None and item.status == "True" for item in (scaled, active))
+    is_marked = scaled is not None and scaled.status == "True"
+    reads_metrics = active is not None and (active.status == "True" or active.reason != "ScalingDisabled")
+    is_scaling = hpa.replicas_min == 0 and (is_marked or reads_metrics)
     if sync is not None:
         is_zero = sync.decision.path is Path.PAUSED
     elif isinstance(workload.scale, Scale):
@@ -133,7 +135,7 @@ def check_paused_at_zero(
     if not is_zero or is_scaling or any(tool and tool.holds_zero for tool in tools):
         return
     reason = "an HPA does not start a target that something else has scaled to zero"
-    if hpa.replicas_min == 0:
+    if hpa.replicas_min == 0 and hpa.settings.gates.zero_needs_condition:
         reason = "since Kubernetes 1.36, scaling up from zero requires the ScaledToZero condition"
     writer = f"; field manager {workload.writer} set spec.replicas" if workload.writer else ""
     remedy = "to resume, scale the target up once"

@@ -237,6 +237,13 @@ def test_zero_replicas_are_a_pause_only_if_the_hpa_is_disabled(able: str, active
     assert [finding.code for finding in check(Snapshot((hpa,)))] == codes
 
 
+def test_failing_metric_at_zero_replicas_is_no_pause() -> None:
+    failing = condition("ScalingActive", "False", reason="FailedGetExternalMetric")
+    at_zero = status(condition("AbleToScale", "True"), failing, current=0, desired=0)
+    hpa = make_hpa("web", external_metric(average_milli=1), minimum=0, hpa_status=at_zero)
+    assert [finding.code for finding in check(Snapshot((hpa,)))] == ["scaling-inactive"]
+
+
 def test_unusual_resource_is_accepted_if_the_status_has_a_value() -> None:
     for entry, codes in ((MetricStatus("Resource"), []), (MetricStatus(), ["resource-unmeasured"])):
         hpa = make_hpa("web", resource_metric("gpu", average_milli=1000), hpa_status=status(metrics=(entry,)))
