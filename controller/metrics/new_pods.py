@@ -73,9 +73,11 @@ def _is_counted(pod: Pod) -> bool:
 
 
 def _is_new(pod: Pod, range_s: float, now_ns: int) -> bool:
-    """Count from the last change of readiness, because an application that starts slowly cannot be scraped earlier."""
+    """Count a ready pod's age from its readiness, because a slowly starting application cannot be scraped earlier."""
     if pod.ready is None or pod.started_ns is None:
         return False
+    if pod.ready.status != "True":  # A crash does not make a pod new again.
+        return now_ns - pod.started_ns < range_s * NANOSECONDS
     is_from_startup = pod.ready.since_ns - pod.started_ns <= STARTUP_MAX_NS
     return is_from_startup and now_ns - pod.ready.since_ns < range_s * NANOSECONDS
 

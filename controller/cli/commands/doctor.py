@@ -43,7 +43,7 @@ class DoctorReport(msgspec.Struct, frozen=True):
     Attributes:
         missing: The inputs that could not be read.
         healthy: The keys of the HPAs that were checked completely, without a finding.
-        metrics: The custom and external metrics of the HPAs without a problem. Only the user knows what they should be.
+        metrics: The custom and external metrics of the HPAs without a problem or a hold, for the user to judge.
         prometheus: The URL of the Prometheus that supplied the evidence, or "".
         queries: Which series the Prometheus metrics of each HPA read, by key.
         notes: The assumptions behind the diagnosis.
@@ -121,6 +121,8 @@ def build_report(snapshot: Snapshot, name: str = "") -> DoctorReport:
         for reason in dict.fromkeys(verdict.unchecked.values()):
             gaps[tuple(link for link in LINKS if verdict.unchecked.get(link) == reason), reason].append(key)
     working = (key for key in verdicts if all(item.severity != "problem" for item in by_key[key]))
+    # During a hold, a value is too low, or an assumed 0.
+    held = {key for key, row in (snapshot.rows or {}).items() if row.limited_by == "hold"}
     reported = dict.fromkeys(ReportedFinding.from_finding(item) for item in findings if not item.is_unchecked)
     return DoctorReport(
         hpas=len(hpas),
@@ -130,7 +132,7 @@ def build_report(snapshot: Snapshot, name: str = "") -> DoctorReport:
         unchecked=tuple(UncheckedLinks(links, reason, tuple(keys)) for (links, reason), keys in gaps.items()),
         healthy=tuple(key for key, verdict in verdicts.items() if verdict.has_passed),
         kubernetes_version=snapshot.kubernetes_version,
-        metrics=tuple(item for key in working for item in snapshot.readings.get(key, ())),
+        metrics=tuple(item for key in working if key not in held for item in snapshot.readings.get(key, ())),
         queries={key: review.queries for key, review in sorted(snapshot.reviews.items()) if review.queries},
         notes=snapshot.notes,
     )

@@ -59,7 +59,7 @@ from controller.tools.formatting import describe_source, format_names, format_re
 from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver.combination import list_parts
 from controller.tools.resolver.definition import get_window_min_s
-from controller.tools.resolver.emptiness import Cause, check_range, explain_empty, find_absent, list_down
+from controller.tools.resolver.emptiness import Cause, check_range, explain_empty, find_absent
 from controller.tools.resolver.manifests import NamedMetric
 from controller.tools.resolver.model import Overrides, Plan, UnresolvedError, WorkloadFacts
 from controller.tools.resolver.ownership import NAMESPACE_LABEL
@@ -444,7 +444,7 @@ class _MetricReviewer:
         for _, plan in check.plans:
             if plan.targets is None or not plan.targets.is_exclusive:
                 continue
-            if down := list_down(self._workload, plan.targets.up):
+            if down := self._targets.list_failing(plan):
                 self._report_down(plan, describe_targets(up.labels for up in down))
             elif plan.selection.owner_label and not isinstance(self._metric, PodsMetric):
                 if pods := await self._targets.list_unscraped(plan.targets.up):

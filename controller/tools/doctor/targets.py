@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from controller.tools.query_shape import MetricSelector
-from controller.tools.resolver.emptiness import is_serving
-from controller.tools.resolver.model import Series, WorkloadFacts
+from controller.tools.resolver.emptiness import is_serving, list_down
+from controller.tools.resolver.model import Plan, Series, WorkloadFacts
 from controller.tools.resolver.ownership import get_host
 from controller.tools.resolver.resolver import HISTORY_S, Resolver
 from controller.tools.resolver.samples import SCRAPES_PER_WINDOW, measure_longest_interval_s
@@ -21,6 +21,16 @@ class TargetInspector:
     def __init__(self, resolver: Resolver, workload: WorkloadFacts) -> None:
         self._resolver = resolver
         self._workload = workload
+
+    def list_failing(self, plan: Plan) -> list[Series]:
+        """Return the targets that should work but are down. A deleted pod's `up` series outlives the pod."""
+        if plan.targets is None:
+            return []
+        down = list_down(self._workload, plan.targets.up)
+        if not plan.targets.are_pods:
+            return down
+        names = {pod.name for pod in self._workload.pods}
+        return [up for up in down if up.get(plan.selection.pod_label) in names]
 
     async def list_unscraped(self, ups: Sequence[Series]) -> list[str]:
         """Return the pods that have been ready for a while but have no target, although other pods have one."""

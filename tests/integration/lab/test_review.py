@@ -135,6 +135,15 @@ async def test_vanished_series_without_an_instance_may_be_recorded(labels: dict[
     assert ("recording rule" in cause.text) == (not labels)
 
 
+@pytest.mark.parametrize(("pod", "is_reported"), [("web-2", True), ("web-7", False)], ids=["running", "deleted"])
+async def test_failed_scrape_is_reported_only_for_an_existing_pod(pod: str, *, is_reported: bool) -> None:
+    scraped = [{"pod": name, "instance": name} for name in ("web-0", "web-1")]
+    gauges = [({"__name__": name, **labels}, 1) for name in ("depth", "up") for labels in scraped]
+    gauges.append(({"__name__": "up", "pod": pod, "instance": pod}, 0))
+    _, review = await review_query(gauges, 'sum(depth{namespace="shop"})')
+    assert any(f"cannot scrape {pod}" in item.text for item in review.findings) == is_reported
+
+
 async def test_metric_that_no_adapter_rule_names_has_no_finding() -> None:
     _, review = await review_query(EXPORTER, "sum(<<.Series>>)", series_query="other", is_installed=False)
     assert not review.findings

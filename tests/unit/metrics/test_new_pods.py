@@ -16,6 +16,7 @@ from tests.support.cluster import autoscalers
 
 REPLICAS = 4
 NEW = b.pod(started_s=-20)
+CRASHED = b.pod(started_s=-200, ready="False", ready_since_s=-5)
 
 
 def build_hold(*values_milli: int | None) -> PodsReading:
@@ -66,6 +67,7 @@ def test_new_pod_beside_a_terminating_pod_has_both_values(pod: Pod, hold_milli: 
     [
         pytest.param(build_sync((b.pod(started_s=-100),), b.samples(), build_hold()), id="older than the range"),
         pytest.param(build_sync((b.pod(ready_since_s=-5),), b.samples(), build_hold()), id="readiness flaps"),
+        pytest.param(build_sync((CRASHED,), b.samples(), build_hold()), id="crashed soon after its start"),
         pytest.param(build_sync((NEW, b.pod("web-1")), b.samples(), build_hold()), id="an old pod is silent"),
         pytest.param(build_sync((NEW,), b.samples(), build_hold(-999_000)), id="released hold"),
         pytest.param(build_sync((NEW,), b.samples(), ReadFailure("down")), id="failed hold"),
