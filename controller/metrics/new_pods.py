@@ -12,21 +12,21 @@ from msgspec.structs import replace
 
 from controller.api.holds import HOLDING_MILLI, pair_pod_holds
 from controller.api.observed import Observation, Pod, PodsReading, Reading, Sample
-from controller.api.spec import MetricSpec
+from controller.api.spec import Spec
 from controller.util.timestamps import NANOSECONDS
 
 STARTUP_MAX_NS: Final = 600 * NANOSECONDS
 """A pod whose readiness changes later than this after its start is not new. It may be saturated or crashing."""
 
 
-def cover_new_pods(metrics: Sequence[MetricSpec], observation: Observation, now_ns: int) -> Observation:
-    """Apply `cover_hold` and `cover_load` to the readings of an HPA with these metrics. `now_ns` is the wall time."""
+def cover_new_pods(spec: Spec, observation: Observation, now_ns: int) -> Observation:
+    """Apply `cover_hold` and `cover_load` to the readings of an HPA with this spec. `now_ns` is the wall time."""
     pods = observation.pods
     if not any(lacks_values(reading, pods) for reading in observation.readings):
         return observation
 
     readings = list(observation.readings)
-    for load, hold in pair_pod_holds(metrics).items():
+    for load, hold in pair_pod_holds(spec).items():
         readings[hold] = cover_hold(readings[hold], pods, now_ns)
         readings[load] = cover_load(readings[load], readings[hold], pods, now_ns)
     return replace(observation, readings=tuple(readings))

@@ -117,7 +117,7 @@ def _list_roles(hpa: HorizontalPodAutoscaler | None) -> Iterator[tuple[str, str,
     if hpa is None:
         return
     roles: dict[int, Role] = {}
-    for load, hold in pair_pod_holds(hpa.spec.metrics).items():
+    for load, hold in pair_pod_holds(hpa.spec).items():
         roles |= {load: "held", hold: "hold"}
     for index, metric in enumerate(hpa.spec.metrics):
         if isinstance(metric, PodsMetric):

@@ -109,7 +109,7 @@ async def read_metrics(inputs: ReviewInputs, hpa: HorizontalPodAutoscaler, workl
     runner = TrialRunner(inputs.resolver, inputs.client, workload)
     autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec)
     sync = await runner.read(autoscaler, get_queries(hpa.metadata), configured=inputs.configured, rules=inputs.rules)
-    return replace(sync, observation=cover_new_pods(autoscaler.metrics, sync.observation, sync.now.wall_ns))
+    return replace(sync, observation=cover_new_pods(autoscaler.spec, sync.observation, sync.now.wall_ns))
 
 
 async def review_sync(

@@ -233,7 +233,7 @@ def read(values: Mapping[str, float], pods: Sequence[str], range_s: float, *, is
 
 def decide(hpa: Autoscaler, observation: Observation, history: History, at_s: int) -> tuple[Sync, History]:
     now_ns = b.now().wall_ns + at_s * NANOSECONDS
-    observation = cover_new_pods(hpa.metrics, observation, now_ns)
+    observation = cover_new_pods(hpa.spec, observation, now_ns)
     decision = SyncInputs(hpa, observation, history, Now(now_ns, now_ns)).decide()
     assert decision.evaluation is not None
     proposals = tuple(item.replicas if isinstance(item, Proposal) else None for item in decision.evaluation.results)

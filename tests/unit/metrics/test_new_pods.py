@@ -31,7 +31,7 @@ def build_sync(pods: tuple[Pod, ...], load: Reading, hold: Reading, hold_target:
 
 
 def cover(sync: SyncInputs) -> SyncInputs:
-    return replace(sync, observation=cover_new_pods(sync.autoscaler.metrics, sync.observation, sync.now.wall_ns))
+    return replace(sync, observation=cover_new_pods(sync.autoscaler.spec, sync.observation, sync.now.wall_ns))
 
 
 PODS = st.builds(
@@ -79,3 +79,11 @@ def test_new_pod_beside_a_terminating_pod_has_both_values(pod: Pod, hold_milli: 
 )
 def test_other_missing_values_stay_failures(sync: SyncInputs) -> None:
     assert cover(sync) == sync
+
+
+@pytest.mark.parametrize(("window_s", "is_recorded"), [(0, True), (120, False)])
+def test_new_pods_do_not_restart_a_scale_up_window(window_s: int, *, is_recorded: bool) -> None:
+    sync = build_sync((NEW,), b.samples(), build_hold())
+    behavior = b.behavior(up=b.rules(b.by_pods(4), window_s=window_s))
+    sync = replace(sync, autoscaler=b.hpa(*sync.autoscaler.metrics, behavior=behavior))
+    assert bool(cover(sync).decide().history.recommendations) == is_recorded
