@@ -73,7 +73,10 @@ def _is_counted(pod: Pod) -> bool:
 
 
 def _is_new(pod: Pod, range_s: float, now_ns: int) -> bool:
-    """Count a ready pod's age from its readiness, because a slowly starting application cannot be scraped earlier."""
+    """Return whether a pod is younger than `range_s`.
+
+    A ready pod's age counts from its readiness, because a slowly starting application cannot be scraped earlier.
+    """
     if pod.ready is None or pod.started_ns is None:
         return False
     if pod.ready.status != "True":  # A crash does not make a pod new again.

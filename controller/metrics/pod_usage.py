@@ -166,7 +166,7 @@ class UsageIndex:
         return (self._groups[labels] for labels in self._label_sets.matching(selector) if labels in self._groups)
 
     def all(self) -> Iterable[UsageGroup]:
-        """Return all groups."""
+        """Return the usage of all pods, in groups of pods with the same labels."""
         return self._groups.values()
 
 

@@ -31,7 +31,10 @@ class WritePriority:
 
     @asynccontextmanager
     async def yield_to_rescales(self, deadline_s: float) -> AsyncIterator[None]:
-        """Enclose a sync's other writes. They wait without a worker, at most until the loop time `deadline_s`."""
+        """Delay a sync's status and event writes while a burst of rescales has a backlog.
+
+        The sync releases its worker while it waits. It waits at most until the event loop time `deadline_s`.
+        """
         async with AsyncExitStack() as stack:
             if self._is_contended():
                 RELEASE_WORKER.get()()
