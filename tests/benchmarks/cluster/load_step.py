@@ -47,7 +47,9 @@ CASES: Final = {
 }
 """The description of each case by its namespace."""
 
-_WORKLOADS: Final = 5
+_WORKLOADS: Final = 25
+"""Deployments per case. The time of one Deployment varies twofold with the moments at which its pods are scraped."""
+
 _PODS_BEFORE = 2
 _PODS_AFTER = 6
 _TARGET = 10
