@@ -5,6 +5,8 @@ from __future__ import annotations
 import datetime as dt
 from typing import Any
 
+import pytest
+
 from tests.e2e.chaos.faults.invariants import (
     ResourceUsage,
     UserRequest,
@@ -202,6 +204,24 @@ def test_scale_up_with_failed_metric_is_allowed() -> None:
 def test_scale_down_is_relative_to_latest_write() -> None:
     log = [*reads("a", 1), scale("a", 2, 7), *reads("a", 3, guard=500), scale("a", 4, 6)]
     assert len(check_scale_downs(log, {"shop": 5}, [])) == 1
+
+
+@pytest.mark.parametrize(
+    ("code", "written", "running", "final", "violations"),
+    [
+        pytest.param(504, 2, 2, 3, 0, id="stored scale-down"),
+        pytest.param(504, 2, 5, 3, 1, id="lost scale-down"),
+        pytest.param(409, 2, 2, 3, 1, id="rejected scale-down"),
+        pytest.param(504, 9, 9, 7, 1, id="stored scale-up"),
+        pytest.param(504, 9, 5, 7, 0, id="lost scale-up"),
+    ],
+)
+def test_failed_write_counts_only_if_stored(code: int, written: int, running: int, final: int, violations: int) -> None:
+    body = {"spec": {"replicas": final}}
+    response = body | {"status": {"replicas": running}}
+    last = request("b", 4, "update", "statefulsets/scale", request_object=body, response_object=response)
+    log = [*reads("a", 1), scale("a", 2, written, code), *reads("b", 3, guard=500), last]
+    assert len(check_scale_downs(log, {"shop": 5}, [])) == violations
 
 
 def test_corrupt_response_counts_as_failure() -> None:

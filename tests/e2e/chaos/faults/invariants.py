@@ -22,6 +22,7 @@ import dataclasses
 import datetime as dt
 import itertools
 from bisect import bisect_left
+from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -156,6 +157,7 @@ def check_scale_downs(
         corrupt_intervals: When guard metrics returned unusable bodies with status 200.
     """
     known = dict(replicas)
+    unconfirmed: dict[str, set[int]] = {}
     reads: dict[tuple[str, str], AuditedRequest] = {}
     found = []
     for item in sorted(seen, key=lambda item: item.request.received):
@@ -163,13 +165,23 @@ def check_scale_downs(
         metric = _metric(request)
         if metric is not None:
             reads[item.user, metric] = request
-        elif request.resource == SCALED and request.verb == "update" and request.accepted:
-            expected = int(request.request_object.get("spec", {}).get("replicas", 0))
-            read = reads.get((item.user, f"guard-{request.name}"))
-            if expected < known.get(request.name, expected) and (read is None or _has_failed(read, corrupt_intervals)):
-                why = "guard metric was not read" if read is None else f"guard metric failed (HTTP {read.code})"
-                found.append(Violation("held", f"{_describe(item)} from {known[request.name]} to {expected}: {why}"))
-            known[request.name] = expected
+        if (request.verb, request.resource) != ("update", SCALED):
+            continue
+        expected = int(request.request_object.get("spec", {}).get("replicas", 0))
+        if request.code >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            unconfirmed.setdefault(request.name, set()).add(expected)
+        if not request.accepted:
+            continue
+
+        # A write can be stored although it timed out, as when its sender is killed. The target's status then shows it.
+        running = request.response_object.get("status", {}).get("replicas")
+        if running in unconfirmed.pop(request.name, ()):
+            known[request.name] = running
+        read = reads.get((item.user, f"guard-{request.name}"))
+        if expected < known.get(request.name, expected) and (read is None or _has_failed(read, corrupt_intervals)):
+            why = "guard metric was not read" if read is None else f"guard metric failed (HTTP {read.code})"
+            found.append(Violation("held", f"{_describe(item)} from {known[request.name]} to {expected}: {why}"))
+        known[request.name] = expected
     return found
 
 
