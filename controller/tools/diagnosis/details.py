@@ -85,7 +85,7 @@ class SelectorDetails(msgspec.Struct, rename="camel", omit_defaults=True):
     Attributes:
         series: The number of series. `rows` has the largest ones.
         is_auxiliary: Whether the selector only filters, labels or replaces the query's result.
-        declared_type: `counter` or `gauge` if the exporter says so, or "".
+        declared_type: `counter` or `gauge` as the exporter declares it, or "".
         rate_range_s: If the values are rates per second, their range. Otherwise, it is 0.
         offset_s: How far in the past the query reads the series. `series` and `rows` are from that time.
         common_labels: The labels that are equal in all series.

@@ -1,4 +1,4 @@
-"""List the recent changes of a replica count, whoever made them."""
+"""List the recent changes of a replica count, by the HPA or by any other client."""
 
 import math
 import re

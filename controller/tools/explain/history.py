@@ -77,7 +77,7 @@ def fold(entries: Iterable[HistoryEntry]) -> list[HistoryEntry]:
 
 
 def _get_outcome(entry: HistoryEntry) -> tuple[object, ...] | None:
-    if entry.is_event or entry.kind not in ("steady", "failure", "withheld"):
+    if entry.is_event or entry.kind not in ("steady", "failure"):
         return None
     return entry.kind, entry.replicas, entry.desired, entry.metric, entry.limit, entry.note
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from controller.algorithm.decision import conclude
-from controller.algorithm.record import BlockReason, SyncInputs, SyncRecord
+from controller.algorithm.record import SyncInputs, SyncRecord
 from controller.algorithm.result import Decision, Effect, SyncResult, Write, WriteFailed, Written
 from controller.api.quantity import Quantity
 from controller.api.spec import Autoscaler, ContainerResourceMetric, MetricSpec, ResourceMetric, UnknownMetric
@@ -120,13 +120,13 @@ def describe_sync(sync: SyncRecord) -> str:
 
     This is the summary of `explain_sync` without the diagnosis. It does not run the algorithm again.
     """
-    return build_entry(sync.inputs, sync.decision, sync.write, sync.blocked).summary
+    inputs = sync.inputs
+    metrics = explain_metrics(inputs, sync.decision)
+    return str(build_headline(inputs, sync.decision, metrics, sync.write, is_blocked=sync.blocked is not None))
 
 
-def build_entry(
-    inputs: SyncInputs, decision: Decision, write: Write | None, blocked: BlockReason | None
-) -> HistoryEntry:
-    """Reduce a sync to an entry of the HPA's history."""
+def build_entry(inputs: SyncInputs, decision: Decision, write: Write | None) -> HistoryEntry:
+    """Reduce a sync whose writes were not blocked to an entry of the HPA's history."""
     metrics = explain_metrics(inputs, decision)
     index = find_deciding_metric(inputs.autoscaler.spec, decision)
     deciding = MetricExplanation("", "") if index is None else metrics[index]
@@ -140,7 +140,7 @@ def build_entry(
     kind = classify(decision, write)
     if kind == "failure" and not _find_error(inputs, decision, write):
         kind = "steady"
-    headline = build_headline(inputs, decision, metrics, write, is_blocked=blocked is not None)
+    headline = build_headline(inputs, decision, metrics, write, is_blocked=False)
     return HistoryEntry(
         time=format_rfc3339_ms(inputs.now.wall_ns),
         kind=kind,
@@ -167,8 +167,6 @@ def classify(decision: Decision, write: Write | None) -> EntryKind:
     """Return the outcome of a sync. A rescale that proceeds despite a failed metric is not a failure."""
     if isinstance(write, Written):
         return "up" if (decision.desired or 0) > (decision.replicas or 0) else "down"
-    if decision.rescales and write is None:
-        return "withheld"
     return "failure" if write is not None or decision.error else "steady"
 
 

@@ -189,7 +189,6 @@ class SyncReport(msgspec.Struct, frozen=True, rename="camel"):
         desired: The desired replicas, or None if they could not be computed.
         scaled_to: The count written to the scale subresource, or None.
         why: A short summary of the reasons.
-        withheld: The reason writes were blocked, or None.
         explained: The full explanation, if available.
         entry: The sync as a row of the history.
         spec, observation, history, decision, conclusion: The algorithm's raw inputs and results. Their fields may
@@ -201,7 +200,6 @@ class SyncReport(msgspec.Struct, frozen=True, rename="camel"):
     desired: int | None
     scaled_to: int | None
     why: str
-    withheld: Any = None
     explained: Explanation | None = None
     spec: Any = None
     observation: Any = None
@@ -213,15 +211,15 @@ class SyncReport(msgspec.Struct, frozen=True, rename="camel"):
 
 _SHORT_RUN_MS: Final = 6 * 3_600_000
 
-EntryKind = Literal["up", "down", "failure", "withheld", "steady", "external", "gap"]
+EntryKind = Literal["up", "down", "failure", "steady", "external", "gap"]
 
 
 class HistoryEntry(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """A past decision, or a run of decisions with the same outcome. Times are in RFC 3339 format.
 
     Attributes:
-        kind: A rescale `up` or `down`, a `failure`, a rescale that was `withheld` from the target, `steady`, an
-            `external` change of the replicas that a sync noticed, or a `gap` in which this replica did not lead.
+        kind: A rescale `up` or `down`, a `failure`, `steady`, an `external` change of the replicas that a sync
+            noticed, or a `gap` in which this replica did not lead.
         summary: The decision and its reason.
         scaled_to: The count written to the scale subresource, or None.
         is_event: Whether the entry comes from a Kubernetes Event instead of the controller's memory.

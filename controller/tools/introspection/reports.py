@@ -168,11 +168,10 @@ def build_report(
         desired=decision.desired,
         scaled_to=result.scaled_to,
         why=format_reasons(decision),
-        withheld=sync.blocked,
         explained=explain_sync(
             sync.inputs, sync.write, not_written, search=search, workload=workload, earlier=earlier, older=older
         ),
-        entry=build_entry(sync.inputs, decision, sync.write, sync.blocked),
+        entry=build_entry(sync.inputs, decision, sync.write),
     )
     if not detailed:
         return report

@@ -2,8 +2,8 @@
 
 Only the inputs are stored. The algorithm is pure, so running it again reproduces the decision and its reasons.
 
-Notable syncs outlive the others: rescales, and the syncs at which a failure or a withheld rescale begins or ends. One
-archive keeps their inputs. Another keeps their one-sentence summaries, which are much smaller and last much longer.
+Notable syncs outlive the others: rescales, and the syncs at which a failure begins or ends. One archive keeps their
+inputs. Another keeps their one-sentence summaries, which are much smaller and last much longer.
 It also notes when another client has changed the replicas.
 """
 
@@ -64,7 +64,7 @@ class LoggedSync(msgspec.Struct, frozen=True, array_like=True):
 
     def build_entry(self) -> HistoryEntry:
         """Run the algorithm on the logged inputs, and summarize the decision."""
-        return build_entry(self.inputs, self.inputs.decide(), self.write, self.blocked)
+        return build_entry(self.inputs, self.inputs.decide(), self.write)
 
 
 class CompressedSync(msgspec.Struct, frozen=True):
@@ -103,8 +103,8 @@ class SyncLog:
         self._recent_bytes = 0
         self._summaries = Archive(int(capacity_bytes * _SUMMARIES_SHARE))
         self._inputs = Archive(int(capacity_bytes * _INPUTS_SHARE))
-        self._unsettled: dict[str, tuple[str, int | None]] = {}
-        """The outcome and any withheld count of each HPA whose last sync failed or withheld a rescale."""
+        self._failing: set[str] = set()
+        """The keys of the HPAs whose last sync failed."""
         self._replicas: dict[str, tuple[int, int]] = {}
         """The replica count that each HPA's last sync left, and the Unix time of that sync."""
 
@@ -118,7 +118,7 @@ class SyncLog:
         key = intern(sync.autoscaler.key)
         data = None if _are_too_large(sync.observation.pods) else _encode(LoggedSync.from_record(sync))
         if is_left_to_others(sync.blocked):  # The Events are the history of such an HPA.
-            self._unsettled.pop(key, None)
+            self._failing.discard(key)
             self._replicas.pop(key, None)
         else:
             self._archive(key, sync, data)
@@ -139,7 +139,7 @@ class SyncLog:
         if old is not None and not old.same_uid(new):
             self._summaries.mark_deleted(old.key)
             self._inputs.mark_deleted(old.key)
-            self._unsettled.pop(old.key, None)
+            self._failing.discard(old.key)
             self._replicas.pop(old.key, None)
 
     def get_summaries(self, key: str) -> Iterator[HistoryEntry]:
@@ -187,7 +187,7 @@ class SyncLog:
         if change := self._track_replicas(key, sync):
             self._summaries.append((key, False), msgspec.msgpack.encode(change))
         if self._track_outcome(key, sync):
-            entry = build_entry(sync.inputs, sync.decision, sync.write, sync.blocked)
+            entry = build_entry(sync.inputs, sync.decision, sync.write)
             series = key, entry.scaled_to is not None
             self._summaries.append(series, msgspec.msgpack.encode(replace(entry, summary="")))
             if data is not None:
@@ -218,10 +218,13 @@ class SyncLog:
     def _track_outcome(self, key: str, sync: SyncRecord) -> bool:
         """Remember the outcome of a sync, and return whether the sync is notable."""
         kind = classify(sync.decision, sync.write)
-        previous = self._unsettled.pop(key, None)
-        if kind in ("failure", "withheld"):
-            self._unsettled[key] = kind, sync.decision.desired if kind == "withheld" else None
-        return kind in ("up", "down") or self._unsettled.get(key) != previous
+        was_failing = key in self._failing
+        is_failing = kind == "failure"
+        if is_failing:
+            self._failing.add(key)
+        else:
+            self._failing.discard(key)
+        return kind in ("up", "down") or is_failing != was_failing
 
     def _compress_pending(self) -> _Block:
         return _Block(tuple(key for key, _ in self._pending), pack([data for _, data in self._pending]))
