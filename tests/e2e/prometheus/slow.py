@@ -42,7 +42,7 @@ _RULE = {
 
 @dataclass(frozen=True)
 class Setup:
-    """Which controller scales, and where its metrics come from."""
+    """The controller that scales, and the source of its metrics."""
 
     scaler: Literal["built-in", "hpa-controller"]
     source: Literal["prometheus-adapter", "a rule", "annotations"]

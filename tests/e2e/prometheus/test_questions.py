@@ -1,4 +1,4 @@
-"""What `create` asks and `metrics` lists for stored series, and that no word in a name changes it."""
+"""The questions of `create` and the rows of `metrics` for stored series. No word in a name changes them."""
 
 import random
 import re
@@ -17,7 +17,7 @@ from controller.tools.query_shape import MetricSelector, QueryShape
 from controller.tools.resolver import conventions
 from controller.tools.resolver.candidates import choose_rows, rank_series
 from controller.tools.resolver.create import CreateRequest, define_metric
-from controller.tools.resolver.model import UnresolvedError, WorkloadFacts
+from controller.tools.resolver.model import Overrides, UnresolvedError, WorkloadFacts
 from controller.tools.resolver.resolver import Resolver
 from controller.util.clock import SystemClock
 from tests.e2e.prometheus import remote_write
@@ -235,3 +235,21 @@ async def test_written_query_by_pod_does_not_scale_on_the_only_neighbor_with_a_v
     resolver = await store.load(count("work", 5, POD, code="200") | count("work", 5, PORTAL, code="503"), {})
     request = CreateRequest(query='sum by (pod) (rate(work{code="503"}[1m]))')
     assert (await define_metric(resolver, FRONT, request)).is_per_pod
+
+
+async def test_written_query_by_pod_warns_that_it_has_no_value_target(store: Store) -> None:
+    resolver = await store.load(count("work", 5, POD), {})
+    request = CreateRequest(query="sum by (pod) (rate(work[1m]))", overrides=Overrides(target_type="Value"))
+    metric = await define_metric(resolver, FRONT, request)
+    assert metric.target_type == "AverageValue"
+    assert ["has no Value target" in text for text in metric.warnings] == [True]
+
+
+@pytest.mark.parametrize("selector", ["waiting", 'work{queue="mail"}'])
+async def test_written_query_warns_that_it_reads_only_its_namespace(store: Store, selector: str) -> None:
+    broker = {"namespace": "queues", "job": "broker", "instance": "10.0.2.1:80"}
+    series = count("waiting", 5, broker) | count("work", 5, broker, queue="mail")
+    series |= count("work", 5, PORTAL, queue="news")
+    request = CreateRequest(query=f"sum(rate({selector}[1m]))")
+    metric = await define_metric(await store.load(series, {}), FRONT, request)
+    assert any("reads only the HPA's namespace" in text for text in metric.warnings)

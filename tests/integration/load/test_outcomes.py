@@ -1,4 +1,4 @@
-"""What healthy HPAs experience while Prometheus or the API server is slow or hangs: one table, in virtual time."""
+"""The outcomes for healthy HPAs while Prometheus or the API server is slow or hangs: one table, in virtual time."""
 
 import statistics
 from collections.abc import Awaitable, Callable, Iterator
