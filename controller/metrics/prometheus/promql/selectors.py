@@ -44,7 +44,7 @@ def parse_series_selector(text: str) -> list[Matcher]:
     """Return the matchers of a single selector, including its name. Raises `PromqlError` for any other expression."""
     found = _SELECTOR.fullmatch(text)
     if found is None:
-        raise PromqlError('expected a series selector, such as requests_total{namespace!=""}')
+        raise PromqlError('expected a series selector, such as requests_total{job="web"}')
     return ([Matcher(NAME, "=", found["name"])] if found["name"] else []) + _parse_matchers(found["matchers"] or "")
 
 

@@ -6,7 +6,9 @@ from hypothesis import strategies as st
 
 from controller.metrics.options import TRUSTING_POLICY, QueryPolicy
 from controller.metrics.prometheus.promql.language import SCANS_MAX
+from controller.metrics.prometheus.promql.literals import PromqlError
 from controller.metrics.prometheus.promql.queries import TrustRequiredError, restrict_to_namespace
+from controller.metrics.prometheus.promql.selectors import parse_series_selector
 from tests.support.strategies.promql import queries
 from tests.unit.metrics.promql.confinement import is_confined
 
@@ -39,8 +41,16 @@ def test_matcher_for_another_namespace_needs_trust(matchers: str) -> None:
     query = f"a{{{matchers}}} + b"
     policy = QueryPolicy("ns", trusted_namespaces=("shop",))
     assert restrict_to_namespace(query, "shop", policy).text == f'(a{{{matchers}}} + b{{ns="shop"}})'
-    with pytest.raises(TrustRequiredError, match=r"selects ns.*prometheus.trustedNamespaces.*prometheus.queries"):
+    fixes = "remove the matcher.*prometheus.trustedNamespaces.*prometheus.queries"
+    with pytest.raises(TrustRequiredError, match=f"selects ns.*{fixes}"):
         restrict_to_namespace(query, "shop", QueryPolicy("ns"))
+
+
+def test_suggested_selector_needs_no_trust() -> None:
+    with pytest.raises(PromqlError, match="such as ") as raised:
+        parse_series_selector("sum(a)")
+    suggested = str(raised.value).partition("such as ")[2]
+    assert restrict_to_namespace(suggested, "shop").added_namespace
 
 
 def test_escaped_label_is_recognized() -> None:
