@@ -25,6 +25,11 @@ def is_serving(pod: Pod) -> bool:
     return not pod.deleted and pod.ready is not None and pod.ready.status == "True"
 
 
+def _has_served_since(pod: Pod, time_s: float) -> bool:
+    """Return whether a serving pod was ready at a Unix time. Kubernetes rounds a condition's time down to seconds."""
+    return pod.ready is not None and is_serving(pod) and pod.ready.since_ns < int(time_s) * NANOSECONDS
+
+
 class TargetInspector:
     """Examines the scrape targets for one workload. Every coroutine can raise PrometheusError."""
 
@@ -51,13 +56,17 @@ class TargetInspector:
         jobs = format_names({up.get("job") for up in ups})
         return f"Prometheus scrapes {len(scraped)} of the workload's {len(self._pods)} pods (job {jobs})"
 
-    def _describe_down(self, ups: Iterable[Series]) -> str:
+    async def _describe_down(self, selector: MetricSelector, ups: Iterable[Series]) -> str:
         """Name the targets that are down, except for pods that are starting or stopping. Return "" if none is."""
+        failing = {up.source for up in ups if not up.value}
+        if not failing:
+            return ""
         down = []
-        for up in ups:
-            pod = self.find_pod(up)
-            if not up.value and (pod is None or is_serving(pod)):
-                down.append(up.labels)
+        for scrape in await self._resolver.fetch_optional(f"timestamp({selector})"):
+            pod = self.find_pod(scrape)
+            should_respond = pod is None or _has_served_since(pod, scrape.value)
+            if scrape.source in failing and should_respond:
+                down.append(scrape.labels)
         return f"Prometheus cannot scrape {describe_targets(down)}" if down else ""
 
     async def describe_fault(self, selector: MetricSelector, *, reports_down: bool = True) -> str:
@@ -82,7 +91,7 @@ class TargetInspector:
         are_pods = any(map(self.find_pod, own))
         if are_pods:  # A deleted pod's `up` series outlives the pod.
             own = list(filter(self.find_pod, ups))
-        if reports_down and (text := self._describe_down(own)):
+        if reports_down and (text := await self._describe_down(of_jobs, own)):
             return text
         return await self._describe_unscraped(own) if are_pods else _describe_lost(past)
 
@@ -90,9 +99,8 @@ class TargetInspector:
         return {pod.name for pod in map(self.find_pod, ups) if pod}
 
     async def _describe_unscraped(self, ups: Sequence[Series]) -> str:
-        ready_before_ns = (await self._resolver.get_now_s() - _DISCOVERY_S) * NANOSECONDS
-        serving = filter(is_serving, self._workload.pods)
-        established = {pod.name for pod in serving if pod.ready and pod.ready.since_ns < ready_before_ns}
+        ready_before_s = await self._resolver.get_now_s() - _DISCOVERY_S
+        established = {pod.name for pod in self._workload.pods if _has_served_since(pod, ready_before_s)}
         unscraped = established - self._list_pod_names(ups)
         return f"the pod {format_names(unscraped)} is not scraped" if unscraped else ""
 

@@ -6,17 +6,19 @@ import random
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
 import yaml
+from msgspec.structs import replace
 
 from controller.algorithm.record import SyncInputs
 from controller.api.annotations import ANNOTATION
 from controller.api.codec.watched import decode_watched_autoscaler
-from controller.api.observed import ReadFailure
+from controller.api.observed import ReadFailure, Readiness
 from controller.api.spec import Reference
 from controller.kube.rest.client import RestClient
 from controller.metrics.options import ServerSettings, SourceSettings
@@ -29,6 +31,7 @@ from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.prometheus import apply_review, check_queries
 from controller.tools.diagnosis.snapshot import Review
 from controller.tools.doctor.queries import ReviewInputs, review_hpa
+from controller.tools.doctor.targets import TargetInspector
 from controller.tools.explain.report import explain_sync
 from controller.tools.explain.response import format_alternatives
 from controller.tools.query_shape import MetricSelector, QueryShape
@@ -37,6 +40,7 @@ from controller.tools.resolver.manifests import dump_yaml
 from controller.tools.resolver.model import Overrides, WorkloadFacts
 from controller.tools.resolver.resolver import Resolver
 from controller.tools.shell import Command, format_commands, kubectl
+from controller.util.timestamps import NANOSECONDS
 from lab.apiserver.server import LabServer
 from lab.clock import LabClock
 from lab.prometheus.series import SeriesStore
@@ -61,7 +65,7 @@ Gauges = Iterable[tuple[Mapping[str, str], float]]
 @asynccontextmanager
 async def open_resolver(gauges: Gauges, silence_s: int = 0) -> AsyncIterator[tuple[Resolver, RestClient]]:
     """Yield a resolver for a Prometheus that has five minutes of the gauge `depth`, and then `silence_s`."""
-    clock = LabClock(lambda: 0)
+    clock = LabClock(lambda: 0, datetime.fromtimestamp(b.now().wall_ns // NANOSECONDS, UTC))
     store = SeriesStore()
     samples = [({"__name__": "depth", "namespace": "shop", "job": "a", **labels}, value) for labels, value in gauges]
     for age_s in range(300, -1, -15):
@@ -188,6 +192,18 @@ async def test_failed_scrape_is_reported_only_for_an_existing_pod(pod: str, *, i
     gauges.append(({"__name__": "up", "pod": pod, "instance": pod}, 0))
     review = await review_query(gauges, 'sum(depth{namespace="shop"})')
     assert any(f"cannot scrape {pod}" in item.text for item in review.findings) == is_reported
+
+
+@pytest.mark.parametrize("ready_after_scrape_s", [-300, -1, 0, 1])
+async def test_failed_scrape_is_reported_only_if_the_pod_was_ready(ready_after_scrape_s: int) -> None:
+    silence_s = 10
+    ready = Readiness("True", b.now(ready_after_scrape_s - silence_s).wall_ns)
+    pods = (b.pod("old"), replace(b.pod("new"), ready=ready))
+    gauges = [({"__name__": name, "pod": "old", "instance": "old"}, 1) for name in ("depth", "up")]
+    gauges.append(({"__name__": "up", "pod": "new", "instance": "new"}, 0))
+    async with open_resolver(gauges, silence_s) as (resolver, _):
+        fault = await TargetInspector(resolver, replace(WORKLOAD, pods=pods)).describe_fault(MetricSelector("depth"))
+    assert fault == ("Prometheus cannot scrape new (job a)" if ready_after_scrape_s < 0 else "")
 
 
 async def test_metric_that_no_adapter_rule_names_has_no_finding() -> None:
