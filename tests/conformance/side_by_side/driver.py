@@ -251,7 +251,8 @@ class ScenarioDriver:
         """
         clock = asyncio.get_running_loop().time
         started_s = changed = clock()
-        reads_before = reads_changed = self._server.request_counts[self._namespace]
+        own_reads_before = self._server.request_counts[self._namespace]
+        reads_before = reads_changed = self._count_reads()
         reads_per_sync = len(self._scenario.metrics)
         last: Mapping[str, object] = {}
         # Only the end of the step matters, so do not poll before then.
@@ -259,13 +260,13 @@ class ScenarioDriver:
         while True:
             seen = await self._observe()
             now = clock()
-            reads = self._server.request_counts[self._namespace]
+            reads = self._count_reads()
             if seen != last:
                 last = seen
                 changed = now
                 reads_changed = reads
             held = now - started_s >= (step.hold_periods + 0.5) * PERIOD_S
-            if reads > reads_before:
+            if self._server.request_counts[self._namespace] > own_reads_before:
                 held = held and reads - reads_before >= step.hold_periods * reads_per_sync
                 quiet = now - changed >= _QUIET_PERIODS * PERIOD_S
                 quiet = quiet and reads - reads_changed >= _QUIET_PERIODS * reads_per_sync
@@ -276,6 +277,12 @@ class ScenarioDriver:
             if (held and quiet) or now - started_s >= (step.hold_periods + _TIMEOUT_PERIODS) * PERIOD_S:
                 return Observation(step.name, last)
             await asyncio.sleep(_POLL_S)
+
+    def _count_reads(self) -> int:
+        """Count the requests for this scenario's metrics. hpa-controller can switch to cluster-wide lists of usage."""
+        counts = self._server.request_counts
+        shared = counts[""] if self._usages else 0
+        return counts[self._namespace] + shared
 
     async def _observe(self) -> Mapping[str, object]:
         fields: dict[str, object] = {"target": await self._replicas()}
