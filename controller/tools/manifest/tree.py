@@ -104,7 +104,7 @@ def find_duplicate_keys(node: Node, path: Path = ()) -> Iterator[tuple[Path, Nod
 
 
 def describe_missing_string(node: Node, key: str, example: str, fix: str) -> str:
-    """Describe a missing or non-string field. `fix` is appended unless a key differs only in case."""
+    """Describe a missing or non-string field. For a missing field, name a key with the wrong case, or add `fix`."""
     written = find(node, (key,))
     if written is not None:
         return f"expected a string such as {example}, found {describe(written)}"
