@@ -7,7 +7,7 @@ errors. Each channel starts with the two-byte port number.
 import asyncio
 import re
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 from typing import Final
 
 import aiohttp
@@ -50,30 +50,16 @@ async def get(
     Raises:
         ApiError: The port-forward was rejected, or the pod did not send a complete response in time.
     """
-    body = bytearray()
     try:
-        async with asyncio.timeout(timeout_s), _stream(connection, target, path, headers) as (status, chunks):
-            async for chunk in chunks:
-                body += chunk
-                if len(body) > RESPONSE_BYTES_MAX:
-                    raise ServerFailure(f"{target}: the response is larger than {RESPONSE_BYTES_MAX} bytes", 0)
+        async with asyncio.timeout(timeout_s):
+            return await _send_request(connection, target, path, headers)
     except TimeoutError as error:
         raise TransportError(f"{target}: request timed out after {timeout_s:g} s") from error
-    return status, bytes(body)
 
 
-@asynccontextmanager
-async def _stream(
-    connection: Connection,
-    target: PodPort,
-    path: str,
-    headers: Iterable[tuple[str, str]] = (),
-) -> AsyncIterator[tuple[int, AsyncIterator[bytes]]]:
-    """GET a percent-encoded path from the pod, and yield the status code and an iterator over the body.
-
-    Raises:
-        ApiError: The port-forward was rejected or interrupted.
-    """
+async def _send_request(
+    connection: Connection, target: PodPort, path: str, headers: Iterable[tuple[str, str]]
+) -> tuple[int, bytes]:
     url = path_of("api", "v1", "namespaces", target.namespace, "pods", target.pod, "portforward")
     async with connection.acquire() as (api, credentials):
         try:
@@ -87,10 +73,10 @@ async def _stream(
             request = f"GET {path} HTTP/1.0\r\nHost: localhost\r\nAccept: application/json\r\n{extra}\r\n"
             with suppress(ConnectionResetError):  # The kubelet's reason for closing is still readable.
                 await socket.send_bytes(_DATA_CHANNEL + request.encode("ascii"))
-            yield await _parse_response(_read_data_channel(socket, target), target)
+            return await _parse_response(_read_data_channel(socket, target), target)
 
 
-async def _parse_response(chunks: AsyncIterator[bytes], target: PodPort) -> tuple[int, AsyncIterator[bytes]]:
+async def _parse_response(chunks: AsyncIterator[bytes], target: PodPort) -> tuple[int, bytes]:
     received = b""
     while _HEADER_END not in received and len(received) < _HEADER_BYTES_MAX and (chunk := await anext(chunks, b"")):
         received += chunk
@@ -100,17 +86,17 @@ async def _parse_response(chunks: AsyncIterator[bytes], target: PodPort) -> tupl
         raise ServerFailure(f"{target}: the response is not HTTP", 0)
     length = re.search(rb"(?i)\r\ncontent-length:\s*(\d{1,18})", head)
 
-    async def read_body() -> AsyncIterator[bytes]:
-        size = len(body_start)
-        if body_start:
-            yield body_start
-        while (length is None or size < int(length[1])) and (data := await anext(chunks, b"")):
-            size += len(data)
-            yield data
-        if length is not None and size < int(length[1]):
-            raise TransportError(f"{target}: the connection closed before the response was complete")
-
-    return int(status[1]), read_body()
+    body = bytearray(body_start)
+    while len(body) <= RESPONSE_BYTES_MAX:
+        is_complete = length is not None and len(body) >= int(length[1])
+        if is_complete or not (data := await anext(chunks, b"")):
+            break
+        body += data
+    if len(body) > RESPONSE_BYTES_MAX:
+        raise ServerFailure(f"{target}: the response is larger than {RESPONSE_BYTES_MAX} bytes", 0)
+    if length is not None and len(body) < int(length[1]):
+        raise TransportError(f"{target}: the connection closed before the response was complete")
+    return int(status[1]), bytes(body)
 
 
 async def _read_data_channel(socket: aiohttp.ClientWebSocketResponse, target: PodPort) -> AsyncIterator[bytes]:
