@@ -20,7 +20,7 @@ _SAME_CHANGE_MS: Final = 30_000
 """Two records of the same count that are at most this far apart describe one change."""
 
 _ROLLOUT_STEP_MS: Final = 300_000
-"""If two ReplicaSets of a Deployment change within this time, both changes are steps of a rollout."""
+"""If two ReplicaSets of a Deployment change within this time, a rollout is in progress."""
 
 _SCALING: Final = re.compile(
     r"Scaled (?:up|down) replica set (?P<name>\S+)(?: from (?P<old>[0-9]{1,10}))? to (?P<new>[0-9]{1,10})"
@@ -113,8 +113,11 @@ def _read_keda_events(events: Sequence[PostedEvent]) -> Iterator[ReplicaChange]:
 def _read_replica_set_events(events: Sequence[PostedEvent]) -> Iterator[ReplicaChange]:
     matches = [(event, _SCALING.search(event.message)) for event in events]
     steps = [(at_ms, step) for event, step in matches if step for at_ms in _list_times_ms(event)]
-    for at_ms, step in steps:
-        nearby = {other["name"] for other_ms, other in steps if abs(other_ms - at_ms) <= _ROLLOUT_STEP_MS}
+    steps.sort(key=lambda step: step[0])
+    for index, (at_ms, step) in enumerate(steps):
+        # A rollout starts with the last step before a second ReplicaSet changes. Earlier steps changed the count.
+        up_to_next = steps[: index + 2]
+        nearby = {other["name"] for other_ms, other in up_to_next if abs(other_ms - at_ms) <= _ROLLOUT_STEP_MS}
         old = step["old"] or step["old_last"]
         reason = "created or started" if old == "0" else _UNEXPLAINED
         actor = "rollout" if len(nearby) > 1 else ""
@@ -128,7 +131,7 @@ def _fold_rollouts(changes: Sequence[ReplicaChange]) -> list[ReplicaChange]:
         if change.actor != "rollout":
             folded.append(change)
         elif not folded or folded[-1].actor != "rollout":
-            reason = f"its first step took a ReplicaSet from {change.old or 0} to {change.new}"
+            reason = f"one step took a ReplicaSet from {change.old or 0} to {change.new}"
             folded.append(ReplicaChange(change.at_ms, None, None, "rollout", reason))
     return folded
 

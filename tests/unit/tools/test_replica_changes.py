@@ -1,5 +1,7 @@
 """The recent changes of a replica count come from several records, and each change is listed once."""
 
+from itertools import pairwise
+
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -38,6 +40,19 @@ def test_each_change_is_listed_once_with_its_actor(moves: list[tuple[str, int, i
 
     changes = list_changes(merge_events((), events), events, Workload())
     assert [(item.actor, item.old, item.new) for item in changes] == expected[-5:]
+
+
+@given(st.lists(st.integers(3, 9), min_size=1, max_size=4, unique=True), st.integers(0, 400))
+def test_changes_before_a_rollout_do_not_hide_its_reset(counts: list[int], gap_s: int) -> None:
+    moves = list(pairwise([0, *counts]))
+    events = [step("old", old, new, index * gap_s) for index, (old, new) in enumerate(moves)]
+    start_s = len(moves) * gap_s
+    events += [step("old", counts[-1], 2, start_s), step("new", 0, 1, start_s), step("old", 2, 1, start_s + 9)]
+
+    *earlier, rollout = list_changes((), events, Workload())
+
+    assert [(item.old, item.new) for item in earlier] == moves
+    assert rollout.reason.endswith(f"from {counts[-1]} to 2")
 
 
 def test_rollout_is_one_row_and_the_field_manager_gets_the_present_count() -> None:
