@@ -50,7 +50,7 @@ class Placement:
         return restrict_to_namespace(query, self._namespace, self._trusting).text
 
     def qualify(self, query: str) -> str:
-        """Return an annotation's query with the same meaning for a place that adds no namespace matcher."""
+        """Add the namespace matcher that an annotation implies, so that the query also works outside an annotation."""
         uses = QueryShape(query).uses
         if uses and all(use.selector.mentions(self._policy.namespace_label) for use in uses):
             return query
