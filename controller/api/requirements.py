@@ -1,4 +1,4 @@
-"""What HPAs need from the controller and the cluster, for the preflight checks and the diagnosis."""
+"""The features and metrics APIs that HPAs require, for the preflight checks and the diagnosis."""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple

@@ -24,7 +24,7 @@ from kubectl_hpa.client.reader import ClusterReader, Targets
 from kubectl_hpa.client.request import get_json
 from kubectl_hpa.collect.liveness import add_liveness
 from kubectl_hpa.collect.records import add_recorded, read_records, replay
-from kubectl_hpa.collect.session import Fallback, Reached, Session
+from kubectl_hpa.collect.session import Reached, Session, StatusFallback
 from kubectl_hpa.diagnosis.prometheus import has_failing_metric
 from kubectl_hpa.diagnosis.snapshot import Snapshot, get_target_key
 from kubectl_hpa.explain.model import LAST_MAX
@@ -44,7 +44,7 @@ _OVERVIEW_HPAS_MAX: Final = 200
 
 
 class Effort(enum.IntEnum):
-    """How much to read. Each level includes the levels before it."""
+    """The amount of data to read. Each level includes the levels before it."""
 
     ROWS = enum.auto()
     """The HPAs, their targets and their last syncs."""
@@ -56,8 +56,8 @@ class Effort(enum.IntEnum):
     """The series of all HPAs, and whether some controller runs. That can take two sync periods."""
 
 
-class Scope(msgspec.Struct, frozen=True):
-    """What to collect.
+class SnapshotScope(msgspec.Struct, frozen=True):
+    """The HPAs and the data that a snapshot covers.
 
     Attributes:
         namespace: The namespace, or "" for all.
@@ -71,7 +71,7 @@ class Scope(msgspec.Struct, frozen=True):
     has_evidence: bool = True
 
 
-async def collect(session: Session, scope: Scope, source: Reached | Fallback | None = None) -> Snapshot:
+async def collect(session: Session, scope: SnapshotScope, source: Reached | StatusFallback | None = None) -> Snapshot:
     """Read the inputs of the diagnosis. An input that cannot be read becomes a note, except for the list of HPAs.
 
     Args:
@@ -103,7 +103,7 @@ async def collect(session: Session, scope: Scope, source: Reached | Fallback | N
     )
 
 
-async def _read_snapshot(session: Session, scope: Scope, source: Reached | Fallback | None) -> Snapshot:
+async def _read_snapshot(session: Session, scope: SnapshotScope, source: Reached | StatusFallback | None) -> Snapshot:
     reader = ClusterReader(session.cluster.client, scope.namespace)
     hpas = await reader.read_hpas()
     snapshot = Snapshot(hpas, scope.name, status_writes=reader.status_writes, now_ns=SystemClock().now().wall_ns)
@@ -143,13 +143,13 @@ def _needs_estimate(snapshot: Snapshot, hpa: HorizontalPodAutoscaler) -> bool:
 
 
 async def _add_controller(
-    snapshot: Snapshot, source: Reached | Fallback, scope: Scope
+    snapshot: Snapshot, source: Reached | StatusFallback, scope: SnapshotScope
 ) -> tuple[Snapshot, Mapping[str, SyncInputs]]:
     """Add what hpa-controller knows. Also return its last sync of each HPA that it leaves to another controller."""
-    if isinstance(source, Fallback):
+    if isinstance(source, StatusFallback):
         return _add_fallback(snapshot, source), {}
     if problem := source.top.partial:  # The records of a replica that does not lead are outdated.
-        return _add_fallback(snapshot, Fallback(problem, is_gap=True)), {}
+        return _add_fallback(snapshot, StatusFallback(problem, is_gap=True)), {}
 
     known = _add_rows(snapshot, source.top)
     try:
@@ -157,7 +157,7 @@ async def _add_controller(
             _add_sources(known, source.client), _read_suspects(known, source.client, scope)
         )
     except (UnreachableError, ResponseError) as error:
-        return _add_fallback(snapshot, Fallback(str(error), is_gap=True)), {}
+        return _add_fallback(snapshot, StatusFallback(str(error), is_gap=True)), {}
 
     recorded = {}
     shadows = {}
@@ -174,7 +174,7 @@ async def _add_controller(
     return add_recorded(known, recorded), shadows
 
 
-def _add_fallback(snapshot: Snapshot, fallback: Fallback) -> Snapshot:
+def _add_fallback(snapshot: Snapshot, fallback: StatusFallback) -> Snapshot:
     """Mark the HPAs whose status hpa-controller wrote last, because their metrics may need its sources."""
     keys = frozenset(key for key, (manager, _) in snapshot.status_writes.items() if manager == PROGRAM)
     snapshot = replace(snapshot, unreached=keys, may_run=bool(keys) and not fallback.is_absent)
@@ -207,7 +207,7 @@ async def _add_sources(snapshot: Snapshot, controller: ControllerClient) -> Snap
     return replace(snapshot, configured=sources.queries, query_policy=sources.query_policy)
 
 
-async def _read_suspects(snapshot: Snapshot, controller: ControllerClient, scope: Scope) -> dict[str, Records]:
+async def _read_suspects(snapshot: Snapshot, controller: ControllerClient, scope: SnapshotScope) -> dict[str, Records]:
     """Return the records of the HPAs that most likely have a problem, by key."""
     keys = [hpa.key for hpa in _sort_by_suspicion(snapshot)[:_RECORDED_MAX]]
     replayed = keys[:_OVERVIEW_REPLAYED_MAX] if scope.effort <= Effort.OVERVIEW else keys
@@ -237,7 +237,7 @@ def _sort_by_suspicion(snapshot: Snapshot) -> list[HorizontalPodAutoscaler]:
 # --- the cluster ----------------------------------------------------------------------------------
 
 
-async def _add_objects(snapshot: Snapshot, reader: ClusterReader, scope: Scope) -> Snapshot:
+async def _add_objects(snapshot: Snapshot, reader: ClusterReader, scope: SnapshotScope) -> Snapshot:
     """Add the targets, their pods and Events, and the metrics APIs."""
     if scope.effort is Effort.ROWS:
         return replace(snapshot, workloads=await reader.read_targets(snapshot.hpas, scope.name))

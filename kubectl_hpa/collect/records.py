@@ -17,7 +17,7 @@ from controller.recorder.rows import build_row
 from controller.recorder.state import is_left_to_others, summarize
 from kubectl_hpa.client.client import ControllerClient
 from kubectl_hpa.client.request import add_query, check_version, get_json
-from kubectl_hpa.collect.session import Fallback, Reached, Session
+from kubectl_hpa.collect.session import Reached, Session, StatusFallback
 from kubectl_hpa.diagnosis.estimate import describe_foreign
 from kubectl_hpa.diagnosis.snapshot import DecidedSync, RecordedSyncs, Snapshot
 from kubectl_hpa.explain.model import LAST_MAX
@@ -120,7 +120,7 @@ def build_past_snapshot(syncs: Sequence[LoggedSync]) -> Snapshot:
 
 
 async def read_history(
-    session: Session, source: Reached | Fallback, hpa: HpaName, query: SyncsQuery
+    session: Session, source: Reached | StatusFallback, hpa: HpaName, query: SyncsQuery
 ) -> tuple[HpaHistory, str]:
     """Return an HPA's history, and the reason that it comes from the Events alone, or "".
 
@@ -128,7 +128,7 @@ async def read_history(
         UnreachableError, ResponseError: A request to the controller failed.
     """
     events = await session.read_events(hpa)
-    if isinstance(source, Fallback):
+    if isinstance(source, StatusFallback):
         return HpaHistory(Records(), *events), source.reason
     try:
         return HpaHistory(await read_records(source.client, hpa, query), *events), ""

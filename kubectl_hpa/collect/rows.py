@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from controller.recorder.rows import TopQuery, TopResponse, build_row, has_labels
 from controller.util.version import __version__
-from kubectl_hpa.collect.session import Fallback, Reached, Session
+from kubectl_hpa.collect.session import Reached, Session, StatusFallback
 
 if TYPE_CHECKING:
     from kubectl_hpa.diagnosis.snapshot import Snapshot
@@ -16,13 +16,13 @@ async def collect_rows(session: Session, query: TopQuery) -> TopResponse:
     if isinstance(source, Reached):
         return source.top
 
-    from kubectl_hpa.collect.collect import Effort, Scope, collect  # noqa: PLC0415 - too slow for the usual case
+    from kubectl_hpa.collect.collect import Effort, SnapshotScope, collect  # noqa: PLC0415 - too slow for the usual case
 
-    snapshot = await collect(session, Scope(query.namespace, effort=Effort.ROWS), source)
+    snapshot = await collect(session, SnapshotScope(query.namespace, effort=Effort.ROWS), source)
     return list_rows(snapshot, query, source)
 
 
-def list_rows(snapshot: "Snapshot", query: TopQuery, fallback: Fallback) -> TopResponse:
+def list_rows(snapshot: "Snapshot", query: TopQuery, fallback: StatusFallback) -> TopResponse:
     """Select the rows of a snapshot that was collected without the controller."""
     selector = query.parse_selector()
     now_ns = snapshot.now_ns or 0

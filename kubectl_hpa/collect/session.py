@@ -48,7 +48,7 @@ class Reached(msgspec.Struct, frozen=True):
         return state.at_ns if state else 0, self.top.partial
 
 
-class Fallback(msgspec.Struct, frozen=True):
+class StatusFallback(msgspec.Struct, frozen=True):
     """Why a command reports from the HPAs' status.
 
     Attributes:
@@ -112,7 +112,7 @@ class Session:
         """The sync period of the built-in controller."""
         return float(self.location.builtin_flags.get("sync_period_s", _BUILT_IN_PERIOD_S))
 
-    async def ask_controller(self, query: TopQuery, *, is_optional: bool = False) -> Reached | Fallback:
+    async def ask_controller(self, query: TopQuery, *, is_optional: bool = False) -> Reached | StatusFallback:
         """Return the controller's rows, or the reason to do without them.
 
         A controller is expected if the user named it, or if it has responded before. Its failure is then an error,
@@ -124,18 +124,18 @@ class Session:
         try:
             return await self._ask_leader(query)
         except IncompatibleError as error:
-            return Fallback(str(error), is_gap=True)
+            return StatusFallback(str(error), is_gap=True)
         except (UnreachableError, ResponseError) as error:
             api_error = error.__cause__ if isinstance(error, ApiServerError) else None
             is_cluster_down = isinstance(api_error, TransportError)
             if self._expects_controller or is_cluster_down or isinstance(error, ResponseError):
                 if is_optional:
-                    return Fallback(str(error), is_gap=True)
+                    return StatusFallback(str(error), is_gap=True)
                 raise
             if isinstance(error, NoControllerError):
-                return Fallback(str(error) if error.has_lease else "", is_absent=not error.may_run_elsewhere)
+                return StatusFallback(str(error) if error.has_lease else "", is_absent=not error.may_run_elsewhere)
             # A user who may not look for the controller cannot act on any advice about it.
-            return Fallback("" if isinstance(api_error, AuthError) else str(error))
+            return StatusFallback("" if isinstance(api_error, AuthError) else str(error))
 
     async def read_events(self, hpa: HpaName) -> tuple[list[PostedEvent], str]:
         """Return the result of `ClusterReader.read_events`, which is reused for one sync period."""

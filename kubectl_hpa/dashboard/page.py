@@ -10,10 +10,10 @@ from controller.recorder.records import SyncsQuery
 from controller.recorder.rows import TopQuery
 from controller.recorder.state import NS_PER_MS
 from controller.util.timestamps import parse_rfc3339
-from kubectl_hpa.collect.collect import Scope, collect
+from kubectl_hpa.collect.collect import SnapshotScope, collect
 from kubectl_hpa.collect.records import build_past_snapshot, read_history
 from kubectl_hpa.collect.rows import list_rows
-from kubectl_hpa.collect.session import Fallback, Reached, Session
+from kubectl_hpa.collect.session import Reached, Session, StatusFallback
 from kubectl_hpa.dashboard.background import BackgroundRead
 from kubectl_hpa.dashboard.index import build_hpa_row
 from kubectl_hpa.dashboard.model import Detail, DetailQuery, HpaNotFoundError, UnavailableError
@@ -88,13 +88,13 @@ class HpaPage:
             build_hpa_row(row, top.states.get(key), findings),
             list(findings),
             notes=report.notes if report else (missing,),
-            is_estimate=isinstance(source, Fallback) or bool(row.left_to_others),
+            is_estimate=isinstance(source, StatusFallback) or bool(row.left_to_others),
         )
         with use_zone(query.tz):
             detail = await self._add_timeline(detail, source, query)
             return await self._add_explanation(detail, source, query, report)
 
-    async def _get_present(self, source: Reached | Fallback) -> tuple[_Reports | None, str]:
+    async def _get_present(self, source: Reached | StatusFallback) -> tuple[_Reports | None, str]:
         """Return the present snapshot, or None and the reason. The controller's records are enough for a page."""
         revision = source.get_revision(str(self._hpa)) if isinstance(source, Reached) else None
         try:
@@ -102,21 +102,23 @@ class HpaPage:
         except ApiError as error:
             return None, describe_unlisted(error)
 
-    async def _collect(self, source: Reached | Fallback) -> _Reports:
-        snapshot = await collect(self._session, Scope(self._hpa.namespace, self._hpa.name, has_evidence=False), source)
+    async def _collect(self, source: Reached | StatusFallback) -> _Reports:
+        snapshot = await collect(
+            self._session, SnapshotScope(self._hpa.namespace, self._hpa.name, has_evidence=False), source
+        )
         if not snapshot.selected:  # A ScaledObject has the name.
             raise HpaNotFoundError(f"HPA {self._hpa} not found")
         self._statuses.remember(snapshot)
         return _Reports(snapshot)
 
-    async def _add_timeline(self, detail: Detail, source: Reached | Fallback, query: DetailQuery) -> Detail:
+    async def _add_timeline(self, detail: Detail, source: Reached | StatusFallback, query: DetailQuery) -> Detail:
         history, _ = await read_history(self._session, source, self._hpa, self._timeline.select_new())
         self._timeline.update(history)
         points = self._timeline.points or [facts.state.point for facts in self._statuses.get(str(self._hpa))]
         return await asyncio.to_thread(select_range, detail, points, history, query, source.now_ns // NS_PER_MS)
 
     async def _add_explanation(
-        self, detail: Detail, source: Reached | Fallback, query: DetailQuery, report: HpaReport | None
+        self, detail: Detail, source: Reached | StatusFallback, query: DetailQuery, report: HpaReport | None
     ) -> Detail:
         if report and not query.at:  # The timeline may already have a newer sync, so the report gives the time.
             at_ms = parse_rfc3339(report.sync.time) // NS_PER_MS
@@ -127,7 +129,7 @@ class HpaPage:
             return replace(detail, explanation=explanation, selected=None)
         return detail
 
-    async def _explain_past(self, source: Reached | Fallback, at_ms: int, zone_name: str) -> Explanation | None:
+    async def _explain_past(self, source: Reached | StatusFallback, at_ms: int, zone_name: str) -> Explanation | None:
         if self._past is not None and self._past[0] == at_ms:
             reports = self._past[1]
         else:

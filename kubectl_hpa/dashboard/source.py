@@ -16,9 +16,9 @@ from msgspec.structs import replace
 
 from controller.kube.errors import ApiError, ConfigurationError
 from controller.recorder.rows import InstanceStatus, TopQuery, TopResponse
-from kubectl_hpa.collect.collect import Effort, Scope, collect
+from kubectl_hpa.collect.collect import Effort, SnapshotScope, collect
 from kubectl_hpa.collect.rows import list_rows
-from kubectl_hpa.collect.session import Fallback, Reached, Session
+from kubectl_hpa.collect.session import Reached, Session, StatusFallback
 from kubectl_hpa.dashboard.background import PAUSE_MIN_S, BackgroundRead
 from kubectl_hpa.dashboard.index import HpaIndex
 from kubectl_hpa.dashboard.model import Detail, DetailQuery, HpaNotFoundError, Overview, OverviewQuery, UnavailableError
@@ -62,7 +62,7 @@ class ClusterSource:
         self._statuses = SeenStatuses()
         self._pages: LRUCache[str, HpaPage] = LRUCache(_PAGES_MAX)
         self._rows_lock = asyncio.Lock()
-        self._source: Reached | Fallback | None = None
+        self._source: Reached | StatusFallback | None = None
         self._source_expires_s = -math.inf
         self._indexed: tuple[TopResponse, _Diagnosis | None, HpaIndex] | None = None
 
@@ -97,7 +97,7 @@ class ClusterSource:
         with _map_errors():
             return await self._pages[key].read(query)
 
-    async def _ask_controller(self) -> Reached | Fallback:
+    async def _ask_controller(self) -> Reached | StatusFallback:
         time_s = asyncio.get_running_loop().time
         async with self._rows_lock:
             if self._source is None or time_s() >= self._source_expires_s:
@@ -106,11 +106,11 @@ class ClusterSource:
                 self._source_expires_s = time_s() + ttl_s
             return self._source
 
-    async def _diagnose(self, source: Reached | Fallback) -> _Diagnosis:
+    async def _diagnose(self, source: Reached | StatusFallback) -> _Diagnosis:
         try:
-            snapshot = await collect(self._session, Scope(self.namespace, effort=Effort.OVERVIEW), source)
+            snapshot = await collect(self._session, SnapshotScope(self.namespace, effort=Effort.OVERVIEW), source)
         except ApiError as error:
-            if isinstance(source, Fallback):
+            if isinstance(source, StatusFallback):
                 raise
             return _Diagnosis((), notes=(describe_unlisted(error),))  # The controller's rows are still worth showing.
 

@@ -26,7 +26,7 @@ _NOT_SYNCED: Final = "no HPA controller has written the status yet"
 
 
 class Depth(enum.IntEnum):
-    """How much of a sync to explain. Each level includes the levels before it."""
+    """The level of detail in a sync's explanation. Each level includes the levels before it."""
 
     CALCULATION = enum.auto()
     ALTERNATIVES = enum.auto()

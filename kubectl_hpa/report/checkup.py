@@ -9,7 +9,7 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.recorder.state import NS_PER_MS
 from controller.util.errors import describe_bug
 from kubectl_hpa.client.client import check_namespace
-from kubectl_hpa.collect.collect import Scope, collect
+from kubectl_hpa.collect.collect import SnapshotScope, collect
 from kubectl_hpa.collect.records import read_records
 from kubectl_hpa.collect.session import Session
 from kubectl_hpa.diagnosis.codes import LINKS, Link
@@ -33,7 +33,7 @@ _HISTORY_MS: Final = 3_600_000
 """The period of the sync log that is searched for changes. Events expire after the same time by default."""
 
 
-async def check_up(session: Session, scope: Scope) -> DoctorReport:
+async def check_up(session: Session, scope: SnapshotScope) -> DoctorReport:
     """Collect and judge the HPAs of a scope, and add their recent changes. The errors are those of `collect`."""
     snapshot = await collect(session, scope)
     if scope.namespace and not snapshot.hpas:

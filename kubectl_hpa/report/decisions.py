@@ -9,9 +9,9 @@ from controller.recorder.records import LoggedSync, SyncsQuery
 from controller.recorder.state import is_left_to_others
 from controller.util.version import __version__
 from kubectl_hpa.client.reader import ClusterReader
-from kubectl_hpa.collect.collect import Scope, collect
+from kubectl_hpa.collect.collect import SnapshotScope, collect
 from kubectl_hpa.collect.records import build_past_snapshot, read_history, read_records
-from kubectl_hpa.collect.session import Fallback, Reached, Session
+from kubectl_hpa.collect.session import Reached, Session, StatusFallback
 from kubectl_hpa.explain.model import LAST_MAX, ExplainResponse, SyncReport
 from kubectl_hpa.explain.past import HistoryQuery
 from kubectl_hpa.explain.sync_report import Depth, add_raw, report_sync
@@ -21,7 +21,7 @@ from kubectl_hpa.text.names import HpaName
 
 
 async def explain_latest(
-    session: Session, source: Reached | Fallback, hpa: HpaName, count: int, depth: Depth
+    session: Session, source: Reached | StatusFallback, hpa: HpaName, count: int, depth: Depth
 ) -> ExplainResponse:
     """Report about an HPA, and summarize up to `count - 1` earlier syncs. The errors are those of `collect`."""
     partial = ""
@@ -29,7 +29,7 @@ async def explain_latest(
         snapshot = build_past_snapshot(syncs)
         partial = f"HPA {hpa} not found (showing earlier syncs)"
     else:
-        snapshot = await collect(session, Scope(*hpa), source)
+        snapshot = await collect(session, SnapshotScope(*hpa), source)
     if not snapshot.selected:  # A ScaledObject has the name.
         raise ResponseError(f"HPA {hpa} not found", HTTPStatus.NOT_FOUND)
 
@@ -42,8 +42,8 @@ async def explain_latest(
     )
 
 
-async def _read_syncs_of_deleted(source: Reached | Fallback, hpa: HpaName) -> Sequence[LoggedSync]:
-    if isinstance(source, Fallback) or source.top.rows or source.top.partial:
+async def _read_syncs_of_deleted(source: Reached | StatusFallback, hpa: HpaName) -> Sequence[LoggedSync]:
+    if isinstance(source, StatusFallback) or source.top.rows or source.top.partial:
         return ()
     records = await read_records(source.client, hpa, SyncsQuery(last=LAST_MAX))
     return records.recent
@@ -55,7 +55,7 @@ def _summarize(sync: LoggedSync, depth: Depth) -> SyncReport:
 
 
 async def explain_past(
-    session: Session, source: Reached | Fallback, hpa: HpaName, query: HistoryQuery, depth: Depth
+    session: Session, source: Reached | StatusFallback, hpa: HpaName, query: HistoryQuery, depth: Depth
 ) -> ExplainResponse:
     """List an HPA's past decisions, and report about the one that the query selects if its sync is still logged.
 

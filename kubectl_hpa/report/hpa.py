@@ -21,7 +21,7 @@ from kubectl_hpa.report.evidence import build_details
 
 
 class HpaReport(msgspec.Struct, frozen=True):
-    """What `explain`, `doctor` and the dashboard say about an HPA.
+    """The content that `explain`, `doctor` and the dashboard show for an HPA.
 
     Attributes:
         sync: The headline, the findings with their fixes, and the calculation.

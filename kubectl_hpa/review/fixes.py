@@ -35,7 +35,7 @@ from kubectl_hpa.create.trial import TrialRunner
 from kubectl_hpa.diagnosis.finding import Snippet, format_target_argument
 from kubectl_hpa.manifest.yaml_writer import dump_yaml
 from kubectl_hpa.promql.shape import MetricSelector, QueryShape, SelectorUse
-from kubectl_hpa.review.origin import Origin, find_label, list_matchers
+from kubectl_hpa.review.origin import MetricOrigin, find_label, list_matchers
 from kubectl_hpa.review.provider import Installation, Provider
 from kubectl_hpa.text.errors import CommandError
 from kubectl_hpa.text.formatting import format_number, format_replicas
@@ -46,7 +46,7 @@ _LABEL_MATCHERS: Final = "<<.LabelMatchers>>"
 
 
 class FailingMetric(msgspec.Struct, frozen=True):
-    """A metric without a value, and its surroundings.
+    """A metric without a value, with its HPA, its workload and the clients to inspect them.
 
     Attributes:
         installation: The cluster's programs, or None if the reviewed rules need not be installed.
@@ -79,7 +79,7 @@ class Fix(NamedTuple):
     snippet: Snippet
 
 
-async def find_fix(metric: FailingMetric, origin: Origin, *, is_absent_zero: bool = False) -> Fix | None:
+async def find_fix(metric: FailingMetric, origin: MetricOrigin, *, is_absent_zero: bool = False) -> Fix | None:
     """Return a fix that gives a value now, or None. A command comes first, because it changes only this HPA."""
     if origin.plain and origin.series.name.endswith("_bucket"):  # A sum of cumulative buckets measures nothing.
         return None
@@ -104,7 +104,7 @@ async def _add_precondition(metric: FailingMetric, url: str, remedy: str) -> str
 # --- a query in the HPA ---------------------------------------------------------------------------
 
 
-async def _try_command(metric: FailingMetric, origin: Origin, *, is_absent_zero: bool) -> Fix | None:
+async def _try_command(metric: FailingMetric, origin: MetricOrigin, *, is_absent_zero: bool) -> Fix | None:
     hpa = metric.hpa
     installation = metric.installation
     target = format_target_argument(hpa.spec.target)
@@ -147,7 +147,7 @@ async def _try_command(metric: FailingMetric, origin: Origin, *, is_absent_zero:
     return Fix(remedy, (kubectl("hpa", "create", target, *flags),))
 
 
-async def _build_selector(metric: FailingMetric, origin: Origin) -> MetricSelector | None:
+async def _build_selector(metric: FailingMetric, origin: MetricOrigin) -> MetricSelector | None:
     """Return the series that the HPA selects, or None if no label names its object. `create` finds the workload."""
     selector = origin.series.add(*list_matchers(metric.spec))
     objects = metric.objects
@@ -207,7 +207,7 @@ def _describe_outcome(metric: FailingMetric, value: str, desired: int) -> str:
 # --- a rule ---------------------------------------------------------------------------------------
 
 
-async def _try_rule(metric: FailingMetric, origin: Origin, *, is_absent_zero: bool) -> Fix | None:
+async def _try_rule(metric: FailingMetric, origin: MetricOrigin, *, is_absent_zero: bool) -> Fix | None:
     if not (origin.template and metric.provider.rules_place):
         return None
     spec = metric.spec
@@ -261,7 +261,7 @@ async def _select_as_external(metric: FailingMetric, series: MetricSelector) -> 
     return series.add(objects._replace(label=label)) if label else None
 
 
-async def _map_resources(metric: FailingMetric, origin: Origin, objects: Matcher | None) -> dict[str, Any] | None:
+async def _map_resources(metric: FailingMetric, origin: MetricOrigin, objects: Matcher | None) -> dict[str, Any] | None:
     """Return a rule's `resources`, with the labels that have the HPA's namespace and objects, or None."""
     resolver = metric.resolver
     series = origin.series.add(*list_matchers(metric.spec))
@@ -285,7 +285,7 @@ async def _map_resources(metric: FailingMetric, origin: Origin, objects: Matcher
     return {"namespaced": False} if len(namespaces) == 1 else None
 
 
-def _build_rule(spec: NamedMetric, origin: Origin, resources: dict[str, Any]) -> dict[str, Any]:
+def _build_rule(spec: NamedMetric, origin: MetricOrigin, resources: dict[str, Any]) -> dict[str, Any]:
     mapped = (Matcher(label, "!=", "") for label in resources.get("overrides", ()))
     # The adapter uses the matchers of seriesQuery only for discovery, so the query needs them too.
     matchers = ",".join(filter(None, (format_matchers(origin.series.matchers), _LABEL_MATCHERS)))
@@ -297,7 +297,7 @@ def _build_rule(spec: NamedMetric, origin: Origin, resources: dict[str, Any]) ->
     }
 
 
-async def _add_zero(metric: FailingMetric, origin: Origin, rule: dict[str, Any]) -> dict[str, Any]:
+async def _add_zero(metric: FailingMetric, origin: MetricOrigin, rule: dict[str, Any]) -> dict[str, Any]:
     """Read an absent series as 0 while its targets are scraped. The adapter forgets an absent series, but not `up`."""
     series = origin.series
     jobs = await metric.resolver.list_names(Matcher(NAME, "=", series.name), *series.matchers, label="job")

@@ -24,7 +24,7 @@ _RANGE_MIN_S: Final = 120
 """The range of a rate in prometheus-adapter's documentation."""
 
 
-class Origin(msgspec.Struct, frozen=True):
+class MetricOrigin(msgspec.Struct, frozen=True):
     """The meaning of a metric, which a fix must keep.
 
     Attributes:
@@ -55,7 +55,7 @@ def list_matchers(metric: NamedMetric) -> tuple[Matcher, ...]:
     return tuple(item for item in parse_series_selector(f"series{{{text}}}") if item.label != NAME)
 
 
-async def find_by_name(resolver: Resolver, metric: str) -> Origin | None:
+async def find_by_name(resolver: Resolver, metric: str) -> MetricOrigin | None:
     """Return the origin of a metric that has no rule, or None if Prometheus has had no such series recently."""
     for name in list_series_names(metric):
         series = MetricSelector(name, tuple(resolver.cluster_matchers))
@@ -66,25 +66,27 @@ async def find_by_name(resolver: Resolver, metric: str) -> Origin | None:
     return None
 
 
-async def describe_by_name(resolver: Resolver, series: MetricSelector, metric: str) -> Origin | None:
+async def describe_by_name(resolver: Resolver, series: MetricSelector, metric: str) -> MetricOrigin | None:
     """Return the meaning that a metric's name gives to series, or None if the names do not correspond."""
     if series.name not in (*list_series_names(metric), metric.removesuffix(_RATE_SUFFIX)):
         return None
     if await is_counter(resolver, series.name):
         return await _describe_counter(resolver, series)
     if series.name == metric:
-        return Origin(series, f"sum by (<<.GroupBy>>) ({_SERIES})", SelectorUse(series))
+        return MetricOrigin(series, f"sum by (<<.GroupBy>>) ({_SERIES})", SelectorUse(series))
     return None
 
 
-async def _describe_counter(resolver: Resolver, series: MetricSelector) -> Origin:
+async def _describe_counter(resolver: Resolver, series: MetricSelector) -> MetricOrigin:
     interval_s = measure_longest_interval_s(await resolver.fetch_optional(f"{series}[{SAMPLES_S}s]"))
     range_s = max(_RANGE_MIN_S, SCRAPES_PER_WINDOW * interval_s)
     template = f"sum by (<<.GroupBy>>) (rate({_SERIES}[{range_s}s]))"
-    return Origin(series, template, SelectorUse(series, range_s, functions=("rate",)))
+    return MetricOrigin(series, template, SelectorUse(series, range_s, functions=("rate",)))
 
 
-async def describe_rule(resolver: Resolver, rule: DiscoveryRule, name: str, mapped_labels: Collection[str]) -> Origin:
+async def describe_rule(
+    resolver: Resolver, rule: DiscoveryRule, name: str, mapped_labels: Collection[str]
+) -> MetricOrigin:
     """Return the origin of a metric that a rule derives from the series `name`."""
     # A matcher such as pod!="" only lets the adapter find the objects, and may be the very fault.
     matchers = (
@@ -96,7 +98,7 @@ async def describe_rule(resolver: Resolver, rule: DiscoveryRule, name: str, mapp
     plain = _find_plain_rule_use(rule, name)
     if plain and not plain.is_rate and await is_counter(resolver, name):  # Its total would only ever add pods.
         return replace(await _describe_counter(resolver, series), has_rule=True)
-    return Origin(series, rule.template.text, plain, has_rule=True)
+    return MetricOrigin(series, rule.template.text, plain, has_rule=True)
 
 
 def _find_plain_rule_use(rule: DiscoveryRule, name: str) -> SelectorUse | None:
@@ -110,10 +112,10 @@ def _find_plain_rule_use(rule: DiscoveryRule, name: str) -> SelectorUse | None:
     return None if has_own_matchers else use
 
 
-def describe_query(shape: QueryShape, use: SelectorUse) -> Origin:
+def describe_query(shape: QueryShape, use: SelectorUse) -> MetricOrigin:
     """Return the origin of a metric with its own query, in which `use` has no series."""
     written = next(item for item in shape.uses if item.selector.name == use.selector.name)
-    return Origin(written.selector, "", _find_plain_use(shape))
+    return MetricOrigin(written.selector, "", _find_plain_use(shape))
 
 
 def _find_plain_use(shape: QueryShape) -> SelectorUse | None:

@@ -301,7 +301,7 @@ class _MetricReviewer:
             self._add(invalid)
         return True
 
-    async def _describe_rule(self, *, is_valid: bool = True) -> origin.Origin | None:
+    async def _describe_rule(self, *, is_valid: bool = True) -> origin.MetricOrigin | None:
         if not isinstance(self._rule, DiscoveryRule):
             return None
         mapped_labels = [item.label for item in self._mapped.values()]
@@ -311,7 +311,7 @@ class _MetricReviewer:
         named = await origin.describe_by_name(self._resolver, written.series, self._name)
         return replace(named, has_rule=True, is_assumed=True) if named else None
 
-    async def _find_origin(self) -> origin.Origin | None:
+    async def _find_origin(self) -> origin.MetricOrigin | None:
         """Return the meaning that a rule for another type of metric gives the name, or else that of a convention."""
         found = await find_rule(self._resolver, self._other_rules, self._name)
         if found is None:

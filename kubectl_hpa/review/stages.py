@@ -1,6 +1,6 @@
 """Follow the value of a failing metric, and stop at the first stage that is broken.
 
-1. The metrics API reaches Prometheus. The HPA's controller is the witness, so see `diagnosis.prometheus`.
+1. The metrics API reaches Prometheus. Only the HPA's controller can observe that, so see `diagnosis.prometheus`.
 2. Prometheus scrapes the source.
 3. The series exists.
 4. A query or a rule provides it to the HPA.
@@ -26,7 +26,7 @@ from kubectl_hpa.diagnosis.details import SelectorTrace
 from kubectl_hpa.diagnosis.finding import Finding
 from kubectl_hpa.promql.shape import MetricSelector
 from kubectl_hpa.review.fixes import FailingMetric, Fix, find_fix
-from kubectl_hpa.review.origin import Origin, find_label, list_matchers, list_series_names
+from kubectl_hpa.review.origin import MetricOrigin, find_label, list_matchers, list_series_names
 from kubectl_hpa.review.targets import TargetInspector
 
 
@@ -42,7 +42,7 @@ class Need(NamedTuple):
 
     selector: MetricSelector
     trace: SelectorTrace | None
-    origin: Origin | None
+    origin: MetricOrigin | None
     symptom: Finding
 
 
@@ -71,7 +71,7 @@ async def find_first_break(metric: FailingMetric, need: Need) -> Finding:
     return _suggest_external(finding, trace, need.origin)
 
 
-def _suggest_external(finding: Finding, trace: SelectorTrace, origin: Origin | None) -> Finding:
+def _suggest_external(finding: Finding, trace: SelectorTrace, origin: MetricOrigin | None) -> Finding:
     """Mention that another program's gauge, such as a queue's length, may be meant. Its counter is its own load."""
     if not trace.label or origin is None or not origin.template or origin.plain is None or origin.plain.is_rate:
         return finding
@@ -141,7 +141,9 @@ async def _add_pod_series(finding: Finding, trace: SelectorTrace, targets: Targe
     return replace(finding, text=text)
 
 
-async def describe_unprovided(metric: FailingMetric, origin: Origin | None, rules: Sequence[DiscoveryRule]) -> Need:
+async def describe_unprovided(
+    metric: FailingMetric, origin: MetricOrigin | None, rules: Sequence[DiscoveryRule]
+) -> Need:
     """Return the need of a metric that has no query, and that none of the `rules` of its type provides."""
     name = metric.spec.metric.name
     series = origin.series if origin else MetricSelector(name)

@@ -43,6 +43,7 @@ class ApiClient(client.ApiClient):
     def __init__(self, config: RestConfig, tls: Tls, sync_period_s: float) -> None:
         super().__init__(client.Configuration(host=config.server))
         self._config = config
+        # The library adds its own headers to each request, which would override the session's defaults.
         self.user_agent = USER_AGENT
         self.set_default_header("Accept", "application/json")
         self.set_default_header("Accept-Encoding", "identity")  # Saves CPU; bandwidth is cheap inside a cluster.

@@ -91,11 +91,11 @@ async def _choose_namespace(session: "Session", wanted: str) -> str:
     """Return the only namespace to read, or "" for all, and tell the user about any limitation."""
     from controller.recorder.rows import TopQuery
     from kubectl_hpa.client.reader import ClusterReader
-    from kubectl_hpa.collect.session import Fallback
+    from kubectl_hpa.collect.session import StatusFallback
 
     chosen = ""
     source = await session.ask_controller(TopQuery(name=_PROBED_NAME))
-    if isinstance(source, Fallback):
+    if isinstance(source, StatusFallback):
         print_note(f"note: {source.note}")
         chosen = wanted
 

@@ -43,7 +43,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 async def run(args: argparse.Namespace) -> int:
     """Print the findings. Return 1 if there are problems; warnings alone return 0."""
-    from kubectl_hpa.collect.collect import Effort, Scope
+    from kubectl_hpa.collect.collect import Effort, SnapshotScope
     from kubectl_hpa.collect.session import open_session
     from kubectl_hpa.report.checkup import check_up
 
@@ -54,7 +54,7 @@ async def run(args: argparse.Namespace) -> int:
     async with open_session(build_location(args), read_server_settings(args)) as session:
         if not args.all_namespaces:
             namespace = namespace or args.namespace or session.namespace
-        scope = Scope(namespace, name, Effort.CHECKUP, has_evidence=bool(name) or args.verbose)
+        scope = SnapshotScope(namespace, name, Effort.CHECKUP, has_evidence=bool(name) or args.verbose)
         with use_zone(get_system_zone_name()):
             report = await check_up(session, scope)
 

@@ -1,4 +1,4 @@
-"""If the controller's records cannot be used, a command says so once and reports from the HPA's status."""
+"""If the controller's records cannot be used, a command prints one note and reports from the HPA's status."""
 
 import msgspec
 import pytest
