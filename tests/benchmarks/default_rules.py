@@ -15,11 +15,16 @@ from tests.benchmarks.cluster.controllers import read_cpu_s, read_peak_memory_mi
 from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus, start_adapter
 from tests.support.cluster import autoscalers
-from tests.support.cluster.aggregation import METRICS_VERSIONS, register_metrics_apis, unregister_metrics_apis
+from tests.support.cluster.aggregation import (
+    METRICS_VERSIONS,
+    prepare_served_api,
+    register_metrics_apis,
+    unregister_metrics_apis,
+)
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE
 from tests.support.cluster.namespaces import create_namespace
-from tests.support.cluster.server_process import ServerProcess, reserve_port
+from tests.support.cluster.server_process import ServerProcess
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import STATEFUL_SET
@@ -45,16 +50,13 @@ def generate_series(own_namespace: str) -> Iterator[str]:
 
 @asynccontextmanager
 async def run_controller(plane: ControlPlane, url: str) -> AsyncIterator[tuple[ServerProcess, int]]:
-    plane.files.authority.issue_server("tls", [f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"])
-    with reserve_port() as holder:
-        port = int(holder.getsockname()[1])
+    served = prepare_served_api(plane.files)
     flags = [
         "--shadow",
         f"--kubeconfig={plane.admin_kubeconfig}",
         f"--prometheus-url={url}",
         "--prometheus-default-rules",
-        f"--metrics-api-bind-address=127.0.0.1:{port}",
-        f"--metrics-api-cert-dir={plane.files.certificates}",
+        *served.flags,
         f"--metrics-api-service={SERVICE_NAMESPACE}/{SERVICE_NAME}",
         *(f"--{name}-bind-address=127.0.0.1:0" for name in ("metrics", "health-probe", "introspection")),
     ]
@@ -62,7 +64,7 @@ async def run_controller(plane: ControlPlane, url: str) -> AsyncIterator[tuple[S
     process = ServerProcess("hpa-controller", command, plane.files.logs / "controller.log")
     process.start()
     try:
-        yield process, port
+        yield process, served.port
     finally:
         await process.stop()
 

@@ -27,12 +27,16 @@ from tests.benchmarks.cluster.report import render_table
 from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus, start_adapter
 from tests.support.cluster import autoscalers
-from tests.support.cluster.aggregation import register_metrics_apis, unregister_metrics_apis
+from tests.support.cluster.aggregation import (
+    prepare_served_api,
+    register_metrics_apis,
+    unregister_metrics_apis,
+)
 from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import PLUGIN_PROGRAM, PROGRAM, Metrics
-from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE, MetricsApi
-from tests.support.cluster.server_process import ServerProcess, reserve_port, run_process
+from tests.support.cluster.metrics_server import MetricsApi
+from tests.support.cluster.server_process import ServerProcess, run_process
 from tests.support.cluster.waiting import wait_until
 
 _BASE = 100_000
@@ -250,9 +254,7 @@ async def _start_adapter(testbed: PrometheusTestbed, stack: AsyncExitStack) -> S
 async def _start_served_apis(testbed: PrometheusTestbed, stack: AsyncExitStack, *flags: str) -> ServerProcess:
     """Serve custom.metrics.k8s.io with hpa-controller until `stack` closes, in shadow mode as on a managed cluster."""
     plane = testbed.plane
-    plane.files.authority.issue_server("tls", [f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"])
-    with reserve_port() as holder:
-        port = int(holder.getsockname()[1])
+    served = prepare_served_api(plane.files)
     command = [
         str(PROGRAM),
         "run",
@@ -262,14 +264,13 @@ async def _start_served_apis(testbed: PrometheusTestbed, stack: AsyncExitStack, 
         "--metrics-bind-address=0",
         "--health-probe-bind-address=0",
         "--introspection-bind-address=127.0.0.1:0",
-        f"--metrics-api-bind-address=127.0.0.1:{port}",
-        f"--metrics-api-cert-dir={plane.files.certificates}",
+        *served.flags,
         *flags,
     ]
     process = ServerProcess(SERVED.name, command, plane.files.logs / "served.log")
     process.start()
     stack.callback(process.kill)
-    await _register(testbed, stack, port)
+    await _register(testbed, stack, served.port)
     return process
 
 

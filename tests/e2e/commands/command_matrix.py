@@ -18,10 +18,11 @@ from tests.conformance.side_by_side.runner import BUILTIN, start_cluster
 from tests.support.browser import run_dashboard
 from tests.support.cli import run_cli
 from tests.support.cluster import autoscalers
+from tests.support.cluster.aggregation import ServedApi, prepare_served_api
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.kubelet import on_node
-from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE, MetricsServer
+from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.namespaces import create_namespace
 from tests.support.cluster.waiting import wait_until
@@ -78,7 +79,7 @@ async def check_matrix(directory: Path, *, is_builtin: bool, users: Sequence[str
         if is_shadow or not is_builtin:
             # The chart lets the controller list Events for its diagnosis. The built-in controller's role does not.
             await plane.kubectl("create", "clusterrolebinding", "matrix", "--clusterrole=view", "--user=matrix")
-            own_flags = list_managed_flags(plane, "http://127.0.0.1:1") if is_shadow else ()
+            own_flags = list_managed_flags(prepare_served_api(plane.files), "http://127.0.0.1:1") if is_shadow else ()
             controller = await stack.enter_async_context(ControllerProcess.start(plane, "matrix", *own_flags))
             await controller.wait_for_syncs(2 * len(cases))
             address = (f"--introspection-address={controller.address('/top')}",)
@@ -93,16 +94,9 @@ async def check_matrix(directory: Path, *, is_builtin: bool, users: Sequence[str
             await _check_dashboard(cases, flags, user, directory / f"dashboard-{user}.log")
 
 
-def list_managed_flags(plane: ControlPlane, prometheus_url: str, port: int = 0) -> tuple[str, ...]:
+def list_managed_flags(served: ServedApi, prometheus_url: str) -> tuple[str, ...]:
     """Return the flags of an hpa-controller that only serves metrics."""
-    plane.files.authority.issue_server("tls", (f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc",))
-    return (
-        "--shadow",
-        f"--metrics-api-bind-address=127.0.0.1:{port}",
-        f"--metrics-api-cert-dir={plane.files.certificates}",
-        f"--prometheus-url={prometheus_url}",
-        "--allow-query-annotations",
-    )
+    return ("--shadow", *served.flags, f"--prometheus-url={prometheus_url}", "--allow-query-annotations")
 
 
 async def _create_case(plane: ControlPlane, server: MetricsServer, namespace: str, name: str, case: Case) -> None:

@@ -13,7 +13,12 @@ from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cli import run_cli
 from tests.support.cluster import autoscalers
-from tests.support.cluster.aggregation import METRICS_VERSIONS, register_metrics_apis, unregister_metrics_apis
+from tests.support.cluster.aggregation import (
+    METRICS_VERSIONS,
+    prepare_served_api,
+    register_metrics_apis,
+    unregister_metrics_apis,
+)
 from tests.support.cluster.api_client import ApiError
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
@@ -21,7 +26,6 @@ from tests.support.cluster.kubelet import on_node
 from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.namespaces import create_namespace
-from tests.support.cluster.server_process import reserve_port
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
@@ -58,12 +62,11 @@ async def installation(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterato
         Exporter.serving() as exporter,
         Prometheus.start(directory, plane.files.logs / "prometheus.log", exporter.configuration()) as prometheus,
     ):
-        with reserve_port() as holder:
-            port = int(holder.getsockname()[1])
-        flags = list_managed_flags(plane, prometheus.url, port)
+        served = prepare_served_api(plane.files)
+        flags = list_managed_flags(served, prometheus.url)
         kubeconfig = plane.kubeconfig_for("managed", ["system:masters"])
         async with ControllerProcess.start(plane, "managed", *flags, kubeconfig=kubeconfig) as controller:
-            yield Installation(plane, server, exporter, controller.address("/top"), port)
+            yield Installation(plane, server, exporter, controller.address("/top"), served.port)
 
 
 @pytest_asyncio.fixture(loop_scope="session")
@@ -157,12 +160,11 @@ async def test_developer_sees_the_empty_query(team: Team, installation: Installa
 
 async def test_wrong_prometheus_url_has_the_same_fix_in_both_commands(team: Team) -> None:
     plane = team.plane
-    with reserve_port() as holder:
-        port = int(holder.getsockname()[1])
-    flags = list_managed_flags(plane, "http://127.0.0.1:1", port)
+    served = prepare_served_api(plane.files)
+    flags = list_managed_flags(served, "http://127.0.0.1:1")
     kubeconfig = plane.kubeconfig_for("wrong-url", ["system:masters"])
     async with ControllerProcess.start(plane, "wrong-url", *flags, kubeconfig=kubeconfig) as controller:
-        await register_metrics_apis(plane.admin, port, plane.files.authority, METRICS_VERSIONS[1:])
+        await register_metrics_apis(plane.admin, served.port, plane.files.authority, METRICS_VERSIONS[1:])
         metric = autoscalers.external("depth", averageValue="10")
         await team.deploy("web", 1, metric, annotations=annotate("depth", "sum(depth)"))
         await expect(team.developer, "top web", "failed")  # The built-in controller has written the status.

@@ -10,13 +10,16 @@ from controller.server.metrics_api.discovery import DISCOVERY_BYTES_MAX
 from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cluster import autoscalers
-from tests.support.cluster.aggregation import METRICS_VERSIONS, register_metrics_apis, wait_available
+from tests.support.cluster.aggregation import (
+    METRICS_VERSIONS,
+    prepare_served_api,
+    register_metrics_apis,
+    wait_available,
+)
 from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
-from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE
 from tests.support.cluster.namespaces import create_namespace
-from tests.support.cluster.server_process import reserve_port
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
@@ -61,9 +64,7 @@ async def test_memory_and_other_namespaces_do_not_depend_on_the_size_of_promethe
             "- {job_name: hostile, honor_labels: true, scrape_interval: 40s, scrape_timeout: 40s, "
             f"static_configs: [{{targets: ['{hostile.address}']}}]}}\n"
         )
-        plane.files.authority.issue_server("tls", ["localhost", f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"])
-        with reserve_port() as holder:
-            port = int(holder.getsockname()[1])
+        served = prepare_served_api(plane.files)
         await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
         async with (
             Prometheus.start(tmp_path, tmp_path / "log", configuration) as prometheus,
@@ -80,13 +81,12 @@ async def test_memory_and_other_namespaces_do_not_depend_on_the_size_of_promethe
                 "--metrics-source=custom=prometheus",
                 f"--prometheus-url={prometheus.url}",
                 f"--prometheus-rules={rules}",
-                f"--metrics-api-bind-address=127.0.0.1:{port}",
-                f"--metrics-api-cert-dir={plane.files.certificates}",
+                *served.flags,
             )
             kubeconfig = plane.kubeconfig_for("large", ["system:masters"])
             async with ControllerProcess.start(plane, "large", *flags, kubeconfig=kubeconfig) as controller:
                 before_mib = _read_peak_mib(controller.process.pid)
-                await register_metrics_apis(admin, port, plane.files.authority, METRICS_VERSIONS[1:3])
+                await register_metrics_apis(admin, served.port, plane.files.authority, METRICS_VERSIONS[1:3])
                 reference = autoscalers.reference(DEPLOYMENT, "web")
                 metric = autoscalers.pods("rps", averageValue="10")
                 await admin.create(autoscalers.path(namespace), autoscalers.manifest("web", reference, [metric]))

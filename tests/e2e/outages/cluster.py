@@ -17,14 +17,14 @@ from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus, start_adapter
 from tests.support.cluster import autoscalers
 from tests.support.cluster.accounts import controller_account
-from tests.support.cluster.aggregation import register_metrics_apis
+from tests.support.cluster.aggregation import prepare_served_api, register_metrics_apis
 from tests.support.cluster.audit_rules import AuditedRequest
 from tests.support.cluster.control_plane import ControlPlane, Datastore
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.kubeconfig import write_kubeconfig
-from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE, MetricsApi
+from tests.support.cluster.metrics_server import MetricsApi
 from tests.support.cluster.roles import install_controller_rbac
-from tests.support.cluster.server_process import ServerProcess, reserve_port
+from tests.support.cluster.server_process import ServerProcess
 from tests.support.cluster.waiting import in_background, wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
@@ -204,13 +204,9 @@ class LabCluster:
                 await self._start_built_in(await self._start_adapter())
 
     async def _start_served_api(self) -> int:
-        files = self.plane.files
-        with reserve_port() as holder:
-            port: int = holder.getsockname()[1]
-        files.authority.issue_server("tls", [f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"])
-        address = f"--metrics-api-bind-address=127.0.0.1:{port}"
-        await self.add_replica("--shadow", address, f"--metrics-api-cert-dir={files.certificates}")
-        return port
+        served = prepare_served_api(self.plane.files)
+        await self.add_replica("--shadow", *served.flags)
+        return served.port
 
     async def _start_adapter(self) -> int:
         relist = "--metrics-relist-interval=1m"

@@ -14,12 +14,10 @@ from tests.e2e.prometheus.printed import Queries, needs_administrator, run_creat
 from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cli import run_cli
 from tests.support.cluster import autoscalers
-from tests.support.cluster.aggregation import METRICS_VERSIONS, register_metrics_apis
+from tests.support.cluster.aggregation import METRICS_VERSIONS, prepare_served_api, register_metrics_apis
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
-from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE
 from tests.support.cluster.namespaces import create_namespace
-from tests.support.cluster.server_process import reserve_port
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import STATEFUL_SET
@@ -58,7 +56,7 @@ class Run:
         self._is_built_in = is_built_in
         self._controller = stack.push_async_exit(AsyncExitStack())
         self._queries: Queries = {}
-        self._port = 0
+        self._served = prepare_served_api(plane.files)
         self._address = ""
         self._starts = 0
         self.prometheus_url = ""
@@ -71,11 +69,7 @@ class Run:
         path.write_text(json.dumps(self._queries))
         flags = [*TIMING_FLAGS, f"--prometheus-url={self.prometheus_url}", f"--prometheus-queries={path}"]
         if self._is_built_in:
-            if not self._port:
-                with reserve_port() as holder:
-                    self._port = int(holder.getsockname()[1])
-            flags += "--shadow", f"--metrics-api-bind-address=127.0.0.1:{self._port}"
-            flags.append(f"--metrics-api-cert-dir={self._plane.files.certificates}")
+            flags += ["--shadow", *self._served.flags]
         self._starts += 1
         name = f"generated-{self._starts}"
         started = ControllerProcess.start(
@@ -84,7 +78,7 @@ class Run:
         self._address = (await self._controller.enter_async_context(started)).address("/top")
         if self._is_built_in:
             await register_metrics_apis(
-                self._plane.admin, self._port, self._plane.files.authority, METRICS_VERSIONS[1:]
+                self._plane.admin, self._served.port, self._plane.files.authority, METRICS_VERSIONS[1:]
             )
 
     @property
@@ -180,7 +174,6 @@ async def check_scenes(directory: Path, seed: int, count: int, *, is_built_in: b
             directory / "plane", controllers=controllers, controller_manager_flags=TIMING_FLAGS
         )
         plane = await stack.enter_async_context(started)
-        plane.files.authority.issue_server("tls", ["localhost", f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"])
         scenes = generate_scenes(seed, [await create_namespace(plane.admin, "scene") for _ in range(count)])
         world = await stack.enter_async_context(World.serving(scenes))
         for scene in scenes:

@@ -9,7 +9,6 @@ from tests.e2e.prometheus.generated import TIMING_FLAGS, Run
 from tests.e2e.prometheus.pinning_proxy import PinningProxy
 from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cluster.control_plane import ControlPlane
-from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE
 
 
 @asynccontextmanager
@@ -25,7 +24,6 @@ async def start_pinned_cluster(
         plane = await enter(
             ControlPlane.start(directory / "plane", controllers=controllers, controller_manager_flags=TIMING_FLAGS)
         )
-        plane.files.authority.issue_server("tls", ["localhost", f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"])
         prometheus = await enter(Prometheus.start(directory, directory / "log", flags=remote_write.RECEIVER_FLAGS))
         proxy = await enter(PinningProxy.start(prometheus.url, moment_s))
         run = Run(plane, directory, stack, is_built_in=is_built_in)

@@ -18,13 +18,12 @@ from controller.api.annotations import ANNOTATION
 from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus, start_adapter
 from tests.support.cluster import autoscalers
-from tests.support.cluster.aggregation import register_metrics_apis
+from tests.support.cluster.aggregation import prepare_served_api, register_metrics_apis
 from tests.support.cluster.api_client import ApiError
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.forwarding import Forwarder, serving
-from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE, MetricsApi
-from tests.support.cluster.server_process import reserve_port
+from tests.support.cluster.metrics_server import MetricsApi
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
@@ -120,20 +119,14 @@ async def _start_source(setup: Setup, plane: ControlPlane, url: str, directory: 
     flags = [f"--prometheus-url={url}", "--horizontal-pod-autoscaler-sync-period=15s"]
     if setup.source == "a rule":
         flags += ["--metrics-source=external=prometheus", f"--prometheus-rules={rules}"]
-    with reserve_port() as holder:
-        port = holder.getsockname()[1]
+    served = prepare_served_api(plane.files)
     if setup.scaler == "built-in":
-        plane.files.authority.issue_server("tls", [f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"])
-        flags += [
-            "--shadow",
-            f"--metrics-api-bind-address=127.0.0.1:{port}",
-            f"--metrics-api-cert-dir={plane.files.certificates}",
-        ]
+        flags += ["--shadow", *served.flags]
     else:
         flags.append("--leader-elect=false")
     await stack.enter_async_context(ControllerProcess.start(plane, "slow", *flags, kubeconfig=plane.admin_kubeconfig))
     if setup.scaler == "built-in":
-        await _register(plane, port)
+        await _register(plane, served.port)
 
 
 async def _register(plane: ControlPlane, port: int) -> None:

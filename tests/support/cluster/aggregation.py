@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import base64
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from tests.support.cluster.api_client import APPLY_PATCH, CONNECTION_ERRORS, ApiClient, ApiError
 from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE, MetricsApi
+from tests.support.cluster.server_process import reserve_port
 from tests.support.cluster.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from tests.support.cluster.certificates import CertificateAuthority
+    from tests.support.cluster.commands import Files
 
 METRICS_VERSIONS: Sequence[tuple[MetricsApi, str]] = (
     (MetricsApi.RESOURCE, "v1beta1"),
@@ -23,6 +25,22 @@ METRICS_VERSIONS: Sequence[tuple[MetricsApi, str]] = (
 
 _API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 _FIELD_MANAGER = "?fieldManager=e2e&force=true"
+
+
+class ServedApi(NamedTuple):
+    """A loopback port, and the flags that make hpa-controller serve the metrics APIs on it."""
+
+    port: int
+    flags: tuple[str, ...]
+
+
+def prepare_served_api(files: Files) -> ServedApi:
+    """Choose a free port, and issue a certificate for the Service that `register_metrics_apis` creates."""
+    files.authority.issue_server("tls", ["localhost", f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"])
+    with reserve_port() as holder:
+        port = holder.getsockname()[1]
+    flags = (f"--metrics-api-bind-address=127.0.0.1:{port}", f"--metrics-api-cert-dir={files.certificates}")
+    return ServedApi(port, flags)
 
 
 async def register_metrics_apis(
