@@ -84,7 +84,7 @@ async def _is_other_controller_active(cluster: ClusterAccess, location: Controll
             _, response = await get_json(controller, TOP_PATH, TopResponse)
     except (UnreachableError, ResponseError):
         return False
-    return any(row.not_written == "foreign-writer" for row in response.rows)
+    return any(row.left_to_others == "foreign-writer" for row in response.rows)
 
 
 async def _find_api_problem(cluster: ClusterAccess, sources: Sources) -> str:

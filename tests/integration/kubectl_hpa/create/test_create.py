@@ -31,6 +31,11 @@ async def run(harness: Harness, command: str, *, is_interactive: bool = False) -
     )
 
 
+def get_server_url(harness: Harness) -> str:
+    kubeconfig = yaml.safe_load(harness.lab.kubeconfig.read_text())
+    return str(kubeconfig["clusters"][0]["cluster"]["server"])
+
+
 def read_text(result: Result) -> str:
     """Return both streams without their line breaks."""
     return " ".join((result.output + result.errors).split())
@@ -219,14 +224,33 @@ def test_create_says_what_to_enable() -> None:
     run_in_virtual_time(main)
 
 
+def test_create_needs_served_apis_while_the_built_in_controller_writes() -> None:
+    async def main() -> None:
+        async with (
+            start_lab(load_scenario(SHOP), "--foreign-writer-silence-periods=100") as harness,
+            aiohttp.ClientSession(raise_for_status=True) as session,
+        ):
+            await asyncio.sleep(47)
+            url = get_server_url(harness) + autoscalers.path("shop", "web")
+            hpa = await (await session.get(url)).json()
+            hpa["status"]["desiredReplicas"] += 1
+            await session.put(f"{url}/status", params={"fieldManager": "kube-controller-manager"}, json=hpa)
+            await asyncio.sleep(30)
+
+            result = await run(harness, f"{REQUESTS} --target 20")
+            assert (result.code, "metricsApi.enabled" in result.errors) == (1, True), result
+            assert "checkout" not in harness.replicas()
+
+    run_in_virtual_time(main)
+
+
 def test_command_that_doctor_prints_repairs_the_hpa() -> None:
     metric = autoscalers.pods("http_requests_total", averageValue="20")
     hpa = autoscalers.manifest("front", {"apiVersion": "apps/v1", "kind": "Deployment", "name": "checkout"}, [metric])
 
     async def main() -> None:
         async with start_lab(load_scenario(SHOP)) as harness, aiohttp.ClientSession(raise_for_status=True) as session:
-            server = yaml.safe_load(harness.lab.kubeconfig.read_text())["clusters"][0]["cluster"]["server"]
-            await session.post(server + autoscalers.path("shop"), json=hpa)
+            await session.post(get_server_url(harness) + autoscalers.path("shop"), json=hpa)
             await asyncio.sleep(77)
             for command in ("doctor", "explain"):
                 result = await run(harness, f"{command} front")
