@@ -89,7 +89,9 @@ def check_cluster(
     for api in METRICS_APIS:
         is_missing = api.family in from_apis and server.served.isdisjoint(api.versions)
         if is_missing and (keys := _list_users(api, hpas, configured or {})):
-            text = f"{api.group} is not installed; required by {format_count('HPA', keys)}; {api.provider}"
+            # A metric in Prometheus needs a rule or a query instead of an adapter, and only the plug-in can find one.
+            remedy = api.provider if api.family == "resource" else "run `kubectl hpa doctor -A` for a fix"
+            text = f"{api.group} is not installed; required by {format_count('HPA', keys)}; {remedy}"
             notes[api.group] = HealthNote("problem", text)
     for feature in find_disabled_features(hpas, gates):
         notes[feature.gate] = HealthNote("problem", f"{feature.problem}; {feature.remedy}")

@@ -60,7 +60,7 @@ async def test_missing_metrics_api_and_gate_mismatch_are_reported(tmp_path: Path
             hpa = f"default/{DEPLOYMENT.plural}"
             for words in (
                 ("[i]server: ", (await admin.get("/version"))["gitVersion"]),
-                ("[!]external.metrics.k8s.io: ", hpa, "adapter"),
+                ("[!]external.metrics.k8s.io: ", hpa, "kubectl hpa doctor"),
                 ("[!]HPAScaleToZero: ", hpa, "--feature-gates=HPAScaleToZero=true"),
             ):
                 await wait_until(partial(has_finding, controller, *words), f"a finding with {words}")

@@ -81,9 +81,9 @@ def test_missing_autoscaling_v2_is_a_problem() -> None:
     ("metric", "missing", "remedy"),
     [
         (CPU, "metrics.k8s.io/v1beta1", "metrics-server"),
-        (REQUESTS_PER_POD, "custom.metrics.k8s.io/v1beta1", "adapter"),
-        (HITS, "custom.metrics.k8s.io/v1beta1", "adapter"),
-        (BACKLOG, "external.metrics.k8s.io/v1beta1", "KEDA"),
+        (REQUESTS_PER_POD, "custom.metrics.k8s.io/v1beta1", "kubectl hpa doctor"),
+        (HITS, "custom.metrics.k8s.io/v1beta1", "kubectl hpa doctor"),
+        (BACKLOG, "external.metrics.k8s.io/v1beta1", "kubectl hpa doctor"),
     ],
 )
 def test_missing_metrics_api_is_a_problem_only_if_used(metric: object, missing: str, remedy: str) -> None:
