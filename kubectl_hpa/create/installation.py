@@ -1,5 +1,6 @@
 """Check whether the active controller could read a metric, and say what an administrator must change."""
 
+from collections.abc import Iterator
 from typing import Final
 
 import msgspec
@@ -16,6 +17,7 @@ from kubectl_hpa.client.prometheus import ClusterAccess
 from kubectl_hpa.client.request import get_json
 from kubectl_hpa.create.definition import DerivedMetric
 from kubectl_hpa.diagnosis.ecosystem import find_tool
+from kubectl_hpa.diagnosis.remedies import CHOOSE_ONE_CONTROLLER
 from kubectl_hpa.diagnosis.reports import get_field
 from kubectl_hpa.text.errors import ResponseError, UnreachableError
 
@@ -63,7 +65,27 @@ async def check_installation(
 
     if metric.value_reason:
         sources = replace(sources, query_annotations=True, serves_annotations=True)
-    return InstallationCheck(sources.find_obstacle("custom", is_other_controller_active=is_other_active))
+    return InstallationCheck(". Also, ".join(_list_obstacles(sources, is_other_active=is_other_active)))
+
+
+def _list_obstacles(sources: Sources, *, is_other_active: bool) -> Iterator[str]:
+    """Yield each reason that the active controller could not read an annotated query, with its fix."""
+    if not sources.prometheus_url:
+        yield "hpa-controller has no Prometheus; set the chart value prometheus.url"
+    elif not sources.query_annotations:
+        yield "query annotations are turned off; set the chart value prometheus.queryAnnotations=true"
+    if not is_other_active:
+        return
+
+    if "custom" in sources.served_families:
+        reads_annotations = bool(sources.prometheus_url) and sources.query_annotations
+        if reads_annotations and not sources.serves_annotations:
+            yield "shards do not serve annotations; set the chart value shards=1"
+    elif sources.is_shadow:
+        values = "metricsApi.enabled=true and metricsApi.custom=true"
+        yield f"the active controller reads only the custom metrics API; set the chart values {values}"
+    else:
+        yield f"another controller is updating the HPAs, and cannot read the query; {CHOOSE_ONE_CONTROLLER}"
 
 
 def _check_without_installation(cluster: ClusterAccess, metric: DerivedMetric) -> InstallationCheck:
@@ -95,7 +117,7 @@ async def _find_api_problem(cluster: ClusterAccess, sources: Sources) -> str:
         found = await cluster.get("apis", "apiregistration.k8s.io", "v1", "apiservices", _API_SERVICE)
     except NotFound:
         if not is_served:
-            return ""  # `find_obstacle` says how to serve it.
+            return ""  # `_list_obstacles` says how to serve it.
         return f"{api}, which is not registered; set the chart value metricsApi.createApiServices=true"
     except ApiError:
         return ""

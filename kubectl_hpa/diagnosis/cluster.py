@@ -21,7 +21,7 @@ from kubectl_hpa.diagnosis.codes import Code, Link, Trait
 from kubectl_hpa.diagnosis.finding import Finding, format_target, suggest_safeguard
 from kubectl_hpa.diagnosis.metrics_apis import explain_api_error, suggest_fix, unwrap_error
 from kubectl_hpa.diagnosis.pods import is_starting
-from kubectl_hpa.diagnosis.remedies import Remedy
+from kubectl_hpa.diagnosis.remedies import CHOOSE_ONE_CONTROLLER, DISABLE_BUILT_IN, Remedy
 from kubectl_hpa.diagnosis.snapshot import (
     UNKNOWN_WORKLOAD,
     DecidedSync,
@@ -41,10 +41,6 @@ _STALE_S: Final = 300.0
 _CONTROLLER: Final = "hpa-controller"
 """The subject of findings about the controller itself."""
 _TARGET_REASONS: Final = ("FailedGetScale", "InvalidSelector", "AmbiguousSelector")
-_DISABLE_BUILT_IN: Final = (
-    "append -horizontal-pod-autoscaler-controller to the existing --controllers list of kube-controller-manager, "
-    'as in the guide "Replace the built-in controller"'
-)
 _NO_SAMPLES: Final = re.compile("no metrics returned|did not receive metrics")
 """Upstream's errors for pods that have no samples."""
 _NAMES_SHOWN: Final = 5
@@ -160,14 +156,14 @@ def check_writes(hpas: Hpas, rows: Mapping[str, Row], *, serves_metrics_apis: bo
     blocked: defaultdict[str, list[str]] = defaultdict(list)
     synced = [hpa.key for hpa in hpas if hpa.key in rows]
     for key in synced:
-        blocked[rows[key].left_to_others or rows[key].not_written].append(key)
+        blocked[rows[key].left_to_others].append(key)
     for key in blocked["foreign-writer"]:
         text = "another controller is updating this HPA, so hpa-controller skips it"
-        yield Finding(Code.FOREIGN_WRITER, text, _DISABLE_BUILT_IN, about=key)
+        yield Finding(Code.FOREIGN_WRITER, text, CHOOSE_ONE_CONTROLLER, about=key)
     # A release that only serves the metrics APIs is meant to stay in shadow mode.
     if (keys := tuple(blocked["shadow"])) and not serves_metrics_apis:
         text = f"shadow mode (read-only) is on for {_format_scope(keys)}"
-        remedy = f"to start scaling, {_DISABLE_BUILT_IN}, and then set the chart value shadow=false"
+        remedy = f"to start scaling, {DISABLE_BUILT_IN}, and then set the chart value shadow=false"
         yield Finding(Code.SHADOW, text, remedy, "advice", about=_CONTROLLER, hpas=keys)
     if keys := tuple(key for key in synced if rows[key].twin):
         text = f"a second hpa-controller also scales {format_count('HPA', keys)}"

@@ -14,11 +14,12 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import ReadFailure, Reading
 from controller.api.requirements import has_query, list_metrics_without_query
 from controller.api.spec import MetricSpec, get_source_name
+from controller.recorder.rows import Row
 from controller.util.text import format_count
 from kubectl_hpa.diagnosis.codes import Code
 from kubectl_hpa.diagnosis.ecosystem import KEDA, METRICS_SERVER, find_tool
 from kubectl_hpa.diagnosis.finding import Finding, Snippet
-from kubectl_hpa.diagnosis.remedies import Remedy
+from kubectl_hpa.diagnosis.remedies import CHOOSE_ONE_CONTROLLER, Remedy
 from kubectl_hpa.diagnosis.snapshot import ApiProvider, Review, ServedApis
 from kubectl_hpa.text.shell import kubectl
 
@@ -55,6 +56,7 @@ def check_metrics_apis(
     configured: Mapping[str, Collection[str]] | None = None,
     foreign: Collection[str] = (),
     reviews: Mapping[str, Review] | None = None,
+    rows: Mapping[str, Row] | None = None,
 ) -> Iterator[Finding]:
     """Report each metrics API that is missing or unavailable, if HPAs need it or hpa-controller serves it."""
 
@@ -63,6 +65,7 @@ def check_metrics_apis(
             return hpa.spec.metrics
         return list_metrics_without_query(hpa, configured or {})
 
+    yielded = {key for key, row in (rows or {}).items() if row.left_to_others == "foreign-writer"}
     for api in METRICS_APIS:
         if any(version in apis.versions and version not in apis.unavailable for version in api.versions):
             continue
@@ -80,10 +83,8 @@ def check_metrics_apis(
             continue
         code = Code.API_MISSING
         text = f"{api.group} is not installed"
-        remedy = api.provider
         is_scaled_here = from_apis is not None and all(key not in foreign for key in keys)
-        if is_scaled_here and api.family != "resource":
-            remedy = _PROVIDE_DIRECTLY
+        remedy = _fix_missing(api, is_scaled_here=is_scaled_here, has_foreign_writer=not yielded.isdisjoint(keys))
         snippet: Snippet = ""
         if broken:
             code = Code.API_UNAVAILABLE
@@ -91,6 +92,14 @@ def check_metrics_apis(
             remedy, snippet = _fix_unavailable(broken, apis.unavailable[broken], apis.providers.get(broken))
         text += f"; required by {format_count('HPA', keys)}" if keys else "; this blocks the deletion of namespaces"
         yield Finding(code, text, remedy, about=api.group, hpas=keys, snippet=snippet)
+
+
+def _fix_missing(api: MetricsApi, *, is_scaled_here: bool, has_foreign_writer: bool) -> str:
+    if api.family == "resource":
+        return api.provider
+    if has_foreign_writer:
+        return f"hpa-controller needs no adapter for Prometheus, but another controller runs: {CHOOSE_ONE_CONTROLLER}"
+    return _PROVIDE_DIRECTLY if is_scaled_here else api.provider
 
 
 def _needs_only_rules(hpa: HorizontalPodAutoscaler, api: MetricsApi, review: Review) -> bool:

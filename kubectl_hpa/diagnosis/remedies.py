@@ -8,6 +8,15 @@ import msgspec
 from kubectl_hpa.diagnosis.codes import Code, Trait
 from kubectl_hpa.text.shell import Command
 
+DISABLE_BUILT_IN: Final = (
+    "append -horizontal-pod-autoscaler-controller to the existing --controllers list of kube-controller-manager, "
+    'as in the guide "Replace the built-in controller"'
+)
+CHOOSE_ONE_CONTROLLER: Final = (
+    f"{DISABLE_BUILT_IN}; on a managed cluster, set the chart values shadow=true and metricsApi.enabled=true instead"
+)
+"""The fix if hpa-controller was installed to scale, and the built-in controller still runs."""
+
 _CLUSTER_CODES: Final = frozenset(code.value for code in Code if Trait.NEEDS_ADMINISTRATOR in code.traits)
 _CLUSTER_RESOURCES: Final = ("apiservice", "apiservices", "leases", "nodes", "resourcequota")
 """The resources in printed commands that the `edit` role cannot read or change."""

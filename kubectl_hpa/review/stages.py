@@ -208,7 +208,7 @@ def report_lost_value(metric: FailingMetric, source: str) -> Finding:
 
 def describe_unchecked(metric: FailingMetric, need: Need) -> str:
     """Say what Prometheus has for a metric whose rules are unknown. They may derive it from any other series."""
-    reason = "no rules were found"
+    reason = "no rules were found that the HPA's controller uses"
     if metric.provider.other:
         reason = f"the rules of Service {metric.provider.other} are unknown"
     elif metric.installation and not metric.installation.is_complete:

@@ -37,20 +37,3 @@ class Sources(msgspec.Struct, frozen=True, rename="camel"):
     rules_file: str = "rules.yaml"
     default_rules: bool = False
     metrics_api_service: str = ""
-
-    def find_obstacle(self, family: Family, *, is_other_controller_active: bool = False) -> str:
-        """Return why the active controller could not read an annotated query, and what to enable, or ""."""
-        found = []
-        if not self.prometheus_url:
-            found.append("hpa-controller has no Prometheus; set the chart value prometheus.url")
-        elif not self.query_annotations:
-            found.append("query annotations are turned off; set the chart value prometheus.queryAnnotations=true")
-        if self.is_shadow or is_other_controller_active:
-            if family not in self.served_families:
-                values = f"metricsApi.enabled=true and metricsApi.{family}=true"
-                found.append(
-                    f"the active controller reads only the {family} metrics API; set the chart values {values}"
-                )
-            elif not (found or self.serves_annotations):
-                found.append("shards do not serve annotations; set the chart value shards=1")
-        return ". Also, ".join(found)

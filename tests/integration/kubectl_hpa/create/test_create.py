@@ -224,7 +224,7 @@ def test_create_says_what_to_enable() -> None:
     run_in_virtual_time(main)
 
 
-def test_create_needs_served_apis_while_the_built_in_controller_writes() -> None:
+def test_create_offers_both_setups_while_the_built_in_controller_writes() -> None:
     async def main() -> None:
         async with (
             start_lab(load_scenario(SHOP), "--foreign-writer-silence-periods=100") as harness,
@@ -238,7 +238,9 @@ def test_create_needs_served_apis_while_the_built_in_controller_writes() -> None
             await asyncio.sleep(30)
 
             result = await run(harness, f"{REQUESTS} --target 20")
-            assert (result.code, "metricsApi.enabled" in result.errors) == (1, True), result
+            assert result.code == 1, result
+            assert "--controllers" in result.errors
+            assert "metricsApi.enabled" in result.errors
             assert "checkout" not in harness.replicas()
 
     run_in_virtual_time(main)

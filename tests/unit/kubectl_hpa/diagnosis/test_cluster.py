@@ -73,8 +73,8 @@ BROKEN = {
     "metrics-stale": with_row(data_age_s=1000.0),
     "zero-without-signal": replace(cluster(make_hpa("web", minimum=0)), gates=Gates(scale_to_zero=True)),
     "pinned-at-max": cluster(replace(WEB, status=_PINNED)),
-    "foreign-writer": with_row(not_written="foreign-writer"),
-    "shadow": with_row(not_written="shadow"),
+    "foreign-writer": with_row(left_to_others="foreign-writer"),
+    "shadow": with_row(left_to_others="shadow"),
     "twin-writer": with_row(twin=True),
     "metric-failing": with_row(error="invalid metrics (1 invalid out of 2), first error is: no answer"),
     "gate-differs": replace(cluster(with_spec(behavior=_TOLERANT)), gates=Gates(configurable_tolerance=False)),
@@ -173,6 +173,17 @@ def test_api_is_not_required_if_controller_uses_another_source() -> None:
     for families, codes in ((("resource", "custom"), []), (("external",), ["api-missing"]), (None, ["api-missing"])):
         findings = check(replace(snapshot, from_apis=families))
         assert [item.code for item in findings if item.code != "scaling-inactive"] == codes
+
+
+@pytest.mark.parametrize(("reason", "should_disable"), [("foreign-writer", True), ("shadow", False)])
+def test_fix_for_missing_api_follows_the_installed_setup(reason: str, *, should_disable: bool) -> None:
+    snapshot = cluster(make_hpa("queue", external_metric(average_milli=1000), hpa_status=_FAILING))
+    rows = {key: replace(row, left_to_others=reason) for key, row in (snapshot.rows or {}).items()}
+    snapshot = replace(snapshot, apis=ServedApis(_WITHOUT_EXTERNAL), rows=rows, foreign=frozenset(rows))
+
+    [finding] = [item for item in check(snapshot) if item.code == "api-missing"]
+    assert ("--controllers" in finding.remedy) == should_disable
+    assert "metricsApi.enabled" in finding.remedy
 
 
 def test_undecodable_hpas_do_not_share_a_target() -> None:
@@ -397,7 +408,7 @@ def test_lowercase_kind_is_same_target() -> None:
 def test_shadow_mode_is_reported_once() -> None:
     names = ("web", "api", "mail", "queue", "feed", "chat", "shop")
     hpas = [replace(make_hpa(name), namespace=name) for name in names]
-    rows = {item.key: Row(item.namespace, item.name, not_written="shadow") for item in hpas}
+    rows = {item.key: Row(item.namespace, item.name, left_to_others="shadow") for item in hpas}
     [finding] = check(replace(cluster(*hpas), rows=rows))
     assert (finding.severity, finding.code, finding.about) == ("advice", "shadow", "hpa-controller")
     assert "7 HPAs in 7 namespaces (api, chat, feed, mail, queue and 2 more)" in finding.text
