@@ -276,7 +276,7 @@ class Options:
         "--introspection-bind-address",
         bind_address,
         "127.0.0.1:8082",
-        "listen address for the dashboard and the CLI's endpoints, which have no authentication; 0 disables it",
+        "listen address for the endpoints that kubectl hpa reads, which have no authentication; 0 disables it",
     )
     sync_log_mib: int = _flag(
         "--sync-log-mib", positive_int, "20", "memory in MiB for the past syncs that `explain` and the dashboard show"
