@@ -35,12 +35,15 @@ _UNTRACED = tuple(
         "integration/lab/test_command.py",
         "integration/controller/reconciler/test_hanging_requests.py",
         "integration/kubectl_hpa/diagnosis/test_renaming.py",
+        "integration/kubectl_hpa/report/test_broken_dependency.py",
         "integration/kubectl_hpa/report/test_one_report.py",
+        "integration/controller/reconciler/test_fault_tolerance.py",
         "integration/controller/load",
         "integration/controller/metrics/test_isolation.py",
         "unit/controller/algorithm/extensions/test_closed_loop.py",
         "unit/controller/algorithm/test_upstream_recordings.py",
         "unit/controller/manager/test_isolation.py",
+        "unit/controller/reconciler/test_backpressure.py",
     )
 )
 

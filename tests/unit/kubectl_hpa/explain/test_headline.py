@@ -26,6 +26,7 @@ from tests.support.recordings.replay import replay
 GROUPS = 8
 
 
+@pytest.mark.no_cover  # It replays every recording.
 @pytest.mark.parametrize("group", range(GROUPS))
 def test_headline_is_short_true_and_not_repeated(group: int) -> None:
     paths = [*sorted(DATA.glob("recordings*/*.jsonl.gz")), *sorted(DATA.glob("cases/*/recording.jsonl"))]
