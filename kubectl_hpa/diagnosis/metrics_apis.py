@@ -41,6 +41,10 @@ _PROVIDE_DIRECTLY: Final = (
     "for a metric in Prometheus, set the chart value prometheus.url, and run this command again with access to "
     "Prometheus; for any other metric, install an adapter"
 )
+_SERVE_ANNOTATIONS: Final = (
+    "only hpa-controller runs the query in the annotation; install it with the chart value metricsApi.enabled, "
+    "or in place of the built-in controller"
+)
 _CHECK_ADAPTER: Final = (
     "check in the server's log that it reaches its source; for prometheus-adapter, that is set by the chart values "
     "prometheus.url and prometheus.port"
@@ -84,7 +88,9 @@ def check_metrics_apis(
         code = Code.API_MISSING
         text = f"{api.group} is not installed"
         is_scaled_here = from_apis is not None and all(key not in foreign for key in keys)
-        remedy = _fix_missing(api, is_scaled_here=is_scaled_here, has_foreign_writer=not yielded.isdisjoint(keys))
+        remedy = _fix_missing(
+            api, users, is_scaled_here=is_scaled_here, has_foreign_writer=not yielded.isdisjoint(keys)
+        )
         snippet: Snippet = ""
         if broken:
             code = Code.API_UNAVAILABLE
@@ -94,12 +100,17 @@ def check_metrics_apis(
         yield Finding(code, text, remedy, about=api.group, hpas=keys, snippet=snippet)
 
 
-def _fix_missing(api: MetricsApi, *, is_scaled_here: bool, has_foreign_writer: bool) -> str:
+def _fix_missing(
+    api: MetricsApi, users: Sequence[HorizontalPodAutoscaler], *, is_scaled_here: bool, has_foreign_writer: bool
+) -> str:
     if api.family == "resource":
         return api.provider
     if has_foreign_writer:
         return f"hpa-controller needs no adapter for Prometheus, but another controller runs: {CHOOSE_ONE_CONTROLLER}"
-    return _PROVIDE_DIRECTLY if is_scaled_here else api.provider
+    if is_scaled_here:
+        return _PROVIDE_DIRECTLY
+    can_adapter_help = any(api.is_used_by(list_metrics_without_query(hpa, {})) for hpa in users)
+    return api.provider if can_adapter_help else _SERVE_ANNOTATIONS
 
 
 def _needs_only_rules(hpa: HorizontalPodAutoscaler, api: MetricsApi, review: Review) -> bool:
@@ -117,7 +128,8 @@ def _needs(
     is_unreached: bool,
 ) -> bool:
     """Return whether an HPA reads its metrics of an API's types from that API, and not from another source."""
-    if from_apis is None and not is_unreached:
+    is_synced = bool(hpa.status.conditions)  # Until then, the HPA's controller is unknown.
+    if from_apis is None and is_synced and not is_unreached:
         return True  # The built-in controller has no other source, whatever an old status says.
     if api.is_reported_in(hpa.status):
         return False

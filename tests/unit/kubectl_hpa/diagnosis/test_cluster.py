@@ -1,9 +1,12 @@
 """Doctor's checks on broken and healthy cluster snapshots."""
 
+import json
+
 import pytest
 from msgspec.structs import replace
 
 from controller.api import selectors
+from controller.api.annotations import ANNOTATION
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import (
     ContainerResourceMetric,
@@ -184,6 +187,22 @@ def test_fix_for_missing_api_follows_the_installed_setup(reason: str, *, should_
     [finding] = [item for item in check(snapshot) if item.code == "api-missing"]
     assert ("--controllers" in finding.remedy) == should_disable
     assert "metricsApi.enabled" in finding.remedy
+
+
+def test_api_is_not_required_while_the_controller_of_a_new_hpa_is_unknown() -> None:
+    new = make_hpa("queue", external_metric(average_milli=1000), hpa_status=status())
+    snapshot = replace(cluster(new), apis=ServedApis(_WITHOUT_EXTERNAL), from_apis=None)
+    assert "api-missing" not in [finding.code for finding in check(snapshot)]
+
+
+def test_no_adapter_is_suggested_for_an_annotated_query() -> None:
+    metric = external_metric(average_milli=1000)
+    metadata = {"annotations": {ANNOTATION: f"{metric.metric.name}: sum(depth)"}}
+    hpa = replace(make_hpa("queue", metric, hpa_status=_FAILING), metadata=json.dumps(metadata).encode())
+    snapshot = replace(cluster(hpa), apis=ServedApis(_WITHOUT_EXTERNAL), from_apis=None)
+
+    [finding] = [item for item in check(snapshot) if item.code == "api-missing"]
+    assert "adapter" not in finding.remedy
 
 
 def test_undecodable_hpas_do_not_share_a_target() -> None:
