@@ -118,6 +118,14 @@ class ClusterReader:
             by_workload[item.namespace, item.target].append(replace(item, warnings=tuple(events)))
         metadata = {hpa.key: msgspec.json.decode(hpa.metadata) for hpa in hpas}
 
+        def select_own_events(
+            events: Mapping[_Subject, Sequence[PostedEvent]], hpa: HorizontalPodAutoscaler
+        ) -> tuple[PostedEvent, ...]:
+            """Return an HPA's Events, without those of a deleted HPA that had its name."""
+            created_ns = reports.get_time_ns(metadata[hpa.key], "creationTimestamp")
+            named = events.get((hpa.namespace, ("HorizontalPodAutoscaler", hpa.name)), ())
+            return tuple(event for event in named if event.last_ns >= created_ns)
+
         async def complete(key: TargetKey, hpa: HorizontalPodAutoscaler) -> None:
             _, kind, namespace, name = key
             workload = await self._add_custom_resource(key, workloads[key])
@@ -132,8 +140,8 @@ class ClusterReader:
                 autoscalers=tuple(by_workload[namespace, (kind, name)]),
                 pods=pods,
                 warnings=tuple(warnings.get((namespace, (kind, name)), ())),
-                rescales=tuple(rescales.get((namespace, ("HorizontalPodAutoscaler", hpa.name)), ())),
-                hpa_warnings=tuple(warnings.get((namespace, ("HorizontalPodAutoscaler", hpa.name)), ())),
+                rescales=select_own_events(rescales, hpa),
+                hpa_warnings=select_own_events(warnings, hpa),
                 hpa_metadata=metadata[hpa.key],
                 keda_warnings=tuple(warnings.get((namespace, (keda.KIND, keda.get_owner_name(metadata[hpa.key]))), ())),
             )

@@ -23,7 +23,7 @@ from kubectl_hpa.client.client import ControllerClient, ShardedClient
 from kubectl_hpa.client.reader import ClusterReader, Targets
 from kubectl_hpa.client.request import get_json
 from kubectl_hpa.collect.liveness import add_liveness
-from kubectl_hpa.collect.records import add_recorded, read_records, replay
+from kubectl_hpa.collect.records import add_recorded, read_records, replay, select_own_syncs
 from kubectl_hpa.collect.session import Reached, Session, StatusFallback
 from kubectl_hpa.diagnosis.prometheus import has_failing_metric
 from kubectl_hpa.diagnosis.snapshot import Snapshot, get_target_key
@@ -209,18 +209,19 @@ async def _add_sources(snapshot: Snapshot, controller: ControllerClient) -> Snap
 
 async def _read_suspects(snapshot: Snapshot, controller: ControllerClient, scope: SnapshotScope) -> dict[str, Records]:
     """Return the records of the HPAs that most likely have a problem, by key."""
-    keys = [hpa.key for hpa in _sort_by_suspicion(snapshot)[:_RECORDED_MAX]]
+    hpas = _sort_by_suspicion(snapshot)[:_RECORDED_MAX]
+    keys = [hpa.key for hpa in hpas]
     replayed = keys[:_OVERVIEW_REPLAYED_MAX] if scope.effort <= Effort.OVERVIEW else keys
     limit = asyncio.Semaphore(_CONCURRENCY)
 
-    async def read(key: str) -> Records:
-        needs_history = key in replayed and key not in snapshot.foreign
+    async def read(hpa: HorizontalPodAutoscaler) -> Records:
+        needs_history = hpa.key in replayed and hpa.key not in snapshot.foreign
+        query = SyncsQuery(last=LAST_MAX if needs_history else 1)
         async with limit:
-            return await read_records(
-                controller, HpaName.from_key(key), SyncsQuery(last=LAST_MAX if needs_history else 1)
-            )
+            records = await read_records(controller, HpaName.from_key(hpa.key), query)
+        return select_own_syncs(records, hpa)
 
-    return dict(zip(keys, await asyncio.gather(*map(read, keys)), strict=True))
+    return dict(zip(keys, await asyncio.gather(*map(read, hpas)), strict=True))
 
 
 def _sort_by_suspicion(snapshot: Snapshot) -> list[HorizontalPodAutoscaler]:

@@ -10,15 +10,17 @@ import msgspec
 from msgspec.structs import replace
 
 from controller.api.codec.errors import UNDECODABLE
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.recorder.archive import unpack
 from controller.recorder.outcome import Outcome
 from controller.recorder.records import SYNCS_PATH, LoggedSync, SyncsQuery, SyncsResponse
 from controller.recorder.rows import build_row
-from controller.recorder.state import is_left_to_others, summarize
+from controller.recorder.state import NS_PER_MS, is_left_to_others, summarize
 from kubectl_hpa.client.client import ControllerClient
 from kubectl_hpa.client.request import add_query, check_version, get_json
 from kubectl_hpa.collect.session import Reached, Session, StatusFallback
 from kubectl_hpa.diagnosis.estimate import describe_foreign
+from kubectl_hpa.diagnosis.reports import get_time_ns
 from kubectl_hpa.diagnosis.snapshot import DecidedSync, RecordedSyncs, Snapshot
 from kubectl_hpa.explain.model import LAST_MAX
 from kubectl_hpa.explain.past import HpaHistory, Records
@@ -63,6 +65,14 @@ def decode_records(response: SyncsResponse) -> Records:
 
 def _unpack_all(blocks: Iterable[bytes]) -> Iterator[bytes]:
     return chain.from_iterable(map(unpack, blocks))
+
+
+def select_own_syncs(records: Records, hpa: HorizontalPodAutoscaler) -> Records:
+    """Return the records without the syncs of a deleted HPA that had this HPA's name."""
+    created_ms = get_time_ns(msgspec.json.decode(hpa.metadata), "creationTimestamp") // NS_PER_MS
+    recent = [sync for sync in records.recent if sync.at_ms >= created_ms]
+    notable = [sync for sync in records.notable if sync.at_ms >= created_ms]
+    return replace(records, recent=recent, notable=notable)
 
 
 def replay(records: Records) -> RecordedSyncs:

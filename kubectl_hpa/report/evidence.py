@@ -4,8 +4,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
-import msgspec
-
 from controller.algorithm.replica_calculator.pods import list_containers_and_sidecars
 from controller.api.annotations import get_queries
 from controller.api.holds import find_holds
@@ -20,7 +18,6 @@ from kubectl_hpa.diagnosis.details import ROWS_MAX, ContainerRow, HpaDetails, Me
 from kubectl_hpa.diagnosis.estimate import STATUS_ORIGIN
 from kubectl_hpa.diagnosis.finding import format_target
 from kubectl_hpa.diagnosis.metrics_apis import unwrap_error
-from kubectl_hpa.diagnosis.reports import get_time_ns
 from kubectl_hpa.diagnosis.snapshot import UNKNOWN_WORKLOAD, Review, SelectedPod, Snapshot, Workload, get_target_key
 from kubectl_hpa.explain.metrics import describe_metric
 from kubectl_hpa.explain.model import MetricExplanation, SyncReport
@@ -60,8 +57,7 @@ def list_warning_events(snapshot: Snapshot, hpa: HorizontalPodAutoscaler) -> lis
     if not warnings:
         return []
     now_ns = snapshot.now_ns or 0
-    # The events of a deleted HPA with the same name outlive it.
-    start_ns = max(now_ns - _EVENT_AGE_MAX_NS, get_time_ns(msgspec.json.decode(hpa.metadata), "creationTimestamp"))
+    start_ns = now_ns - _EVENT_AGE_MAX_NS
     recent = [event for event in warnings if event.last_ns >= start_ns]
 
     events = []

@@ -17,7 +17,7 @@ from controller.metrics.prometheus.promql.queries import WAYS_OUT
 from lab.scenario import load_scenario
 from tests.support.cli import Result, run_cli
 from tests.support.cluster import autoscalers
-from tests.support.lab.clock import run_in_virtual_time
+from tests.support.lab.clock import run_in_virtual_time, stop_time
 from tests.support.lab.harness import Harness, start_lab
 
 SHOP = Path(lab.__file__).parent / "scenarios" / "shop.yaml"
@@ -242,6 +242,29 @@ def test_create_offers_both_setups_while_the_built_in_controller_writes() -> Non
             assert "--controllers" in result.errors
             assert "metricsApi.enabled" in result.errors
             assert "checkout" not in harness.replicas()
+
+    run_in_virtual_time(main)
+
+
+def test_recreated_hpa_has_no_decision_before_its_first_sync() -> None:
+    async def main() -> None:
+        # Before 1.37, a new HPA waits for one sync period.
+        flags = ("--emulated-version=1.34", "--horizontal-pod-autoscaler-sync-period=30s")
+        async with (
+            start_lab(load_scenario(SHOP), *flags) as harness,
+            aiohttp.ClientSession(raise_for_status=True) as session,
+        ):
+            await asyncio.sleep(47)
+            assert (await run(harness, f"{REQUESTS} --target 20")).code == 0
+            await asyncio.sleep(35)
+            assert "(target 20)" in read_text(await run(harness, "explain checkout"))
+
+            with stop_time():
+                await session.delete(get_server_url(harness) + autoscalers.path("shop", "checkout"))
+                assert (await run(harness, f"{REQUESTS} --target 7")).code == 0
+                explained = await run(harness, "explain checkout")
+            assert explained.code == 0
+            assert "(target 20)" not in read_text(explained)
 
     run_in_virtual_time(main)
 
