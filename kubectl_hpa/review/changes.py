@@ -211,9 +211,7 @@ def find_spec_change(hpa: Mapping[str, Any]) -> ReplicaChange | None:
     if written_ns <= get_time_ns(hpa, "metadata.creationTimestamp"):
         return None
 
-    reason = "changed the HPA's spec"
-    if get_field(last, "fieldsV1.f:metadata", dict):  # A manager has one time for all its fields.
-        reason += " or metadata"
+    reason = "changed the HPA"  # A manager has one time for all its fields, so the spec itself may be older.
     return ReplicaChange(written_ns // NS_PER_MS, None, None, get_field(last, "manager", str), reason)
 
 

@@ -372,7 +372,7 @@ def _list_sections(explained: Explanation, *, verbose: bool, has_evidence: bool)
 def _describe_default_rules(metrics: tuple[MetricExplanation, ...]) -> Iterator[str]:
     for metric in metrics:
         if any(query.is_default_rule for query in metric.queries):
-            yield f"{metric.name} comes from the default rules, which average a counter's rate over five minutes"
+            yield f"{metric.name} comes from the default rules: a gauge's value, or a counter's five-minute rate"
 
 
 def _wrap(lines: Iterable[str], width: int, style: str = "") -> Iterator[Text]:

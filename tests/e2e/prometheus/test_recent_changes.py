@@ -61,4 +61,4 @@ async def test_changes_have_their_own_values(control_plane: ControlPlane, namesp
 
     rescale, edit = json.loads(result.output)["evidence"][0]["changes"]
     assert (rescale["to"], rescale["before"], rescale["after"]) == (7, "41", "23")
-    assert "changed the HPA's spec" in edit["reason"]
+    assert "changed the HPA" in edit["reason"]
