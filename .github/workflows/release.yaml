@@ -40,7 +40,8 @@ jobs:
         run: |
           if [[ -z $REGISTRY ]]; then
             # Of GitHub's package registries, only the container registry has a domain of its own.
-            own_domains='[.domains.packages[] | ltrimstr("*.") | select(split(".") | length == 2)] | unique'
+            # The list can also have GitHub's general domains.
+            own_domains='[.domains.packages[] | ltrimstr("*.") | select(split(".") | length == 2) | select(startswith("github") | not)] | unique'
             host=$(gh api meta --jq "$own_domains | select(length == 1)[]")
             REGISTRY="${host:?cannot find the container registry; set the repository variable REGISTRY}/$GITHUB_REPOSITORY_OWNER"
           fi
