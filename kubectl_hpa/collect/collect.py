@@ -209,6 +209,7 @@ async def _add_sources(snapshot: Snapshot, controller: ControllerClient) -> Snap
 
 async def _read_suspects(snapshot: Snapshot, controller: ControllerClient, scope: SnapshotScope) -> dict[str, Records]:
     """Return the records of the HPAs that most likely have a problem, by key."""
+    rows = snapshot.rows or {}
     hpas = _sort_by_suspicion(snapshot)[:_RECORDED_MAX]
     keys = [hpa.key for hpa in hpas]
     replayed = keys[:_OVERVIEW_REPLAYED_MAX] if scope.effort <= Effort.OVERVIEW else keys
@@ -219,7 +220,7 @@ async def _read_suspects(snapshot: Snapshot, controller: ControllerClient, scope
         query = SyncsQuery(last=LAST_MAX if needs_history else 1)
         async with limit:
             records = await read_records(controller, HpaName.from_key(hpa.key), query)
-        return select_own_syncs(records, hpa)
+        return select_own_syncs(records, hpa, rows[hpa.key])
 
     return dict(zip(keys, await asyncio.gather(*map(read, hpas)), strict=True))
 

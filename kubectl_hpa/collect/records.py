@@ -14,7 +14,7 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.recorder.archive import unpack
 from controller.recorder.outcome import Outcome
 from controller.recorder.records import SYNCS_PATH, LoggedSync, SyncsQuery, SyncsResponse
-from controller.recorder.rows import build_row
+from controller.recorder.rows import Row, build_row
 from controller.recorder.state import NS_PER_MS, is_left_to_others, summarize
 from kubectl_hpa.client.client import ControllerClient
 from kubectl_hpa.client.request import add_query, check_version, get_json
@@ -67,11 +67,16 @@ def _unpack_all(blocks: Iterable[bytes]) -> Iterator[bytes]:
     return chain.from_iterable(map(unpack, blocks))
 
 
-def select_own_syncs(records: Records, hpa: HorizontalPodAutoscaler) -> Records:
+def select_own_syncs(records: Records, hpa: HorizontalPodAutoscaler, row: Row) -> Records:
     """Return the records without the syncs of a deleted HPA that had this HPA's name."""
-    created_ms = get_time_ns(msgspec.json.decode(hpa.metadata), "creationTimestamp") // NS_PER_MS
-    recent = [sync for sync in records.recent if sync.at_ms >= created_ms]
-    notable = [sync for sync in records.notable if sync.at_ms >= created_ms]
+    start_ms = get_time_ns(msgspec.json.decode(hpa.metadata), "creationTimestamp") // NS_PER_MS
+    # The controller's clock may be behind the API server's. Its row follows the HPA's uid, and needs no clock.
+    is_synced = row.synced_s is not None
+    if is_synced and records.recent:
+        start_ms = min(start_ms, records.recent[-1].at_ms)
+
+    recent = [sync for sync in records.recent if sync.at_ms >= start_ms]
+    notable = [sync for sync in records.notable if sync.at_ms >= start_ms]
     return replace(records, recent=recent, notable=notable)
 
 
