@@ -130,7 +130,7 @@ check: $(VENV)/.development ## Start: Check formatting, lint, plain code, types 
 	$(BIN)/lint-imports
 
 # Each worker has its own control plane and takes whole files, slowest first.
-E2E_WORKERS ?= 3
+E2E_WORKERS ?= 4
 E2E_PARALLEL = --numprocesses=$(E2E_WORKERS) --dist=loadfile --no-loadscope-reorder
 E2E_PATHS := tests/e2e tests/conformance --ignore=tests/e2e/image --ignore=tests/e2e/keda --ignore=tests/e2e/long
 
