@@ -32,8 +32,10 @@ from controller.util.fairness import REQUESTER, Requester
 from controller.workqueue.queue import RateLimitingQueue
 
 STALE_CACHE_RETRY_PERIODS: Final = 0.25
+"""The delay before a sync is retried after a watch failure."""
+
 STALE_CACHE_RETRY_MAX_S: Final = 4.0
-"""The delay before a sync is retried after a watch failure. Most watches reconnect within a second."""
+"""The limit for that delay. Most watches reconnect within a second, however long the sync period is."""
 
 _log = structlog.get_logger(__name__)
 

@@ -288,7 +288,7 @@ class ShadowComparator:
 
 
 def _differs(sync: SyncRecord) -> bool:
-    """Return whether the stored status has other values, or another count than the built-in controller's."""
+    """Return whether the HPA's status disagrees with this sync's metric values, or its count without extensions."""
     stored = sync.autoscaler.status
     decision = sync.decision
     desired = decision.builtin_desired if decision.effects else decision.desired

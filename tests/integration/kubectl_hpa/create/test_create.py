@@ -31,11 +31,6 @@ async def run(harness: Harness, command: str, *, is_interactive: bool = False) -
     )
 
 
-def get_server_url(harness: Harness) -> str:
-    kubeconfig = yaml.safe_load(harness.lab.kubeconfig.read_text())
-    return str(kubeconfig["clusters"][0]["cluster"]["server"])
-
-
 def read_text(result: Result) -> str:
     """Return both streams without their line breaks."""
     return " ".join((result.output + result.errors).split())
@@ -231,7 +226,7 @@ def test_create_offers_both_setups_while_the_built_in_controller_writes() -> Non
             aiohttp.ClientSession(raise_for_status=True) as session,
         ):
             await asyncio.sleep(47)
-            url = get_server_url(harness) + autoscalers.path("shop", "web")
+            url = harness.lab.server.url + autoscalers.path("shop", "web")
             hpa = await (await session.get(url)).json()
             hpa["status"]["desiredReplicas"] += 1
             await session.put(f"{url}/status", params={"fieldManager": "kube-controller-manager"}, json=hpa)
@@ -260,7 +255,7 @@ def test_recreated_hpa_has_no_decision_before_its_first_sync() -> None:
             assert "(target 20)" in read_text(await run(harness, "explain checkout"))
 
             with stop_time():
-                await session.delete(get_server_url(harness) + autoscalers.path("shop", "checkout"))
+                await session.delete(harness.lab.server.url + autoscalers.path("shop", "checkout"))
                 assert (await run(harness, f"{REQUESTS} --target 7")).code == 0
                 explained = await run(harness, "explain checkout")
             assert explained.code == 0
@@ -275,7 +270,7 @@ def test_command_that_doctor_prints_repairs_the_hpa() -> None:
 
     async def main() -> None:
         async with start_lab(load_scenario(SHOP)) as harness, aiohttp.ClientSession(raise_for_status=True) as session:
-            await session.post(get_server_url(harness) + autoscalers.path("shop"), json=hpa)
+            await session.post(harness.lab.server.url + autoscalers.path("shop"), json=hpa)
             await asyncio.sleep(77)
             for command in ("doctor", "explain"):
                 result = await run(harness, f"{command} front")
